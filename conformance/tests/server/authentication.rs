@@ -238,7 +238,11 @@ fn rules_and_settings_are_reloaded() {
     write("pg_hba.conf", RULES);
     write("postgresql.conf", "work_mem = 9MB\nport = 1\n");
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), Ok("1".into()));
+    let before = server.psql("SELECT clock_timestamp()");
+    let is_reloaded = format!("SELECT pg_conf_load_time() >= '{before}'");
+    assert_eq!(server.psql(&is_reloaded), "f");
     assert_eq!(server.psql("SELECT pg_reload_conf()"), "t");
+    assert_eq!(server.psql(&is_reloaded), "t");
     let failed = Err("password authentication failed for user \"bob\"".to_string());
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), failed);
     assert_eq!(server.psql("SHOW work_mem"), "9MB");

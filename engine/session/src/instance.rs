@@ -24,7 +24,7 @@ use redoubt_txn::{Interrupt, Interrupts};
 use rustc_hash::FxHashMap;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -80,6 +80,8 @@ pub struct Instance {
     pub(crate) mock_key: [u8; 32],
     /// The number of configuration reloads. A session that has seen fewer applies the new settings.
     reloads: AtomicU32,
+    /// The time of the last configuration reload, or `i64::MIN` if there has been none.
+    reloaded_us: AtomicI64,
     reload: Mutex<Option<Reload>>,
     read_files: Mutex<Option<ReadFiles>>,
     pub(crate) archiver: OnceLock<Box<dyn ArchiveControl>>,
@@ -194,6 +196,7 @@ impl Instance {
             totals: Mutex::default(),
             mock_key: random_key(),
             reloads: AtomicU32::new(0),
+            reloaded_us: AtomicI64::new(i64::MIN),
             reload: Mutex::new(None),
             read_files: Mutex::new(None),
             archiver: OnceLock::new(),
@@ -240,6 +243,7 @@ impl Instance {
         self.shared.engine.txns().limit_change_log(crate::replication::retention_bytes(&adopted));
         *settings = Arc::new(adopted);
         crate::log::files::apply_settings(&settings);
+        self.reloaded_us.store(redoubt_functions::timestamp::now_us(), Ordering::Relaxed);
         self.reloads.fetch_add(1, Ordering::Release);
         refused
     }
@@ -336,6 +340,11 @@ impl Instance {
     /// When the server started, microseconds since 2000-01-01 UTC.
     pub(crate) fn started_us(&self) -> i64 {
         self.started_us
+    }
+
+    /// When the configuration was last loaded, in microseconds since 2000-01-01 UTC.
+    pub(crate) fn config_loaded_us(&self) -> i64 {
+        self.reloaded_us.load(Ordering::Relaxed).max(self.started_us)
     }
 
     /// Cancels a session's running statement, if `secret` matches the session's cancel key.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_postmaster_start_time": start_time;
-    "pg_conf_load_time": start_time;
+    "pg_conf_load_time": conf_load_time;
     "pg_current_xact_id": xact_id;
     "pg_current_xact_id_if_assigned": xact_id_if_assigned;
     "pg_export_snapshot": export_snapshot;
@@ -22,13 +22,20 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
+fn instance<'a>(env: &Env<'a>) -> &'a crate::Instance {
+    &Session::from_tx(env.tx).instance
+}
+
 fn export_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     env.tx.txn().export_snapshot(env.scope.snapshot.clone(), env.session_info.database).map(Datum::text)
 }
 
-/// Returns the server's start time, for both `pg_postmaster_start_time` and `pg_conf_load_time`.
+fn conf_load_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(Datum::TimestampTz(instance(env).config_loaded_us()))
+}
+
 fn start_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::TimestampTz(Session::from_tx(env.tx).instance.started_us()))
+    Ok(Datum::TimestampTz(instance(env).started_us()))
 }
 
 fn xact_id(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {

@@ -20,7 +20,7 @@ impl Cursor<'_> {
         let name = self.qualified_name()?;
         let columns = self.optional_column_list()?;
         let is_from = self.expect_one(&["from", "to"])? == "from";
-        let (filename, is_program) = self.copy_file(is_from)?;
+        let (filename, is_program) = self.copy_file()?;
         self.old_delimiters(&mut options)?;
         self.copy_option_list(&mut options)?;
         let where_pos = self.pos();
@@ -41,7 +41,7 @@ impl Cursor<'_> {
             Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         self.expect_rparen()?;
         self.expect("to")?;
-        let (filename, is_program) = self.copy_file(false)?;
+        let (filename, is_program) = self.copy_file()?;
         let mut options = Vec::new();
         self.copy_option_list(&mut options)?;
         Ok(UtilityStatement::Copy(Copy {
@@ -55,7 +55,7 @@ impl Cursor<'_> {
     }
 
     /// A file name, STDIN or STDOUT (either word, whatever the direction), or a program.
-    fn copy_file(&mut self, _is_from: bool) -> PgResult<(Option<String>, bool)> {
+    fn copy_file(&mut self) -> PgResult<(Option<String>, bool)> {
         let pos = self.pos();
         let is_program = self.eat("program");
         if self.at_any(&["stdin", "stdout"]) {
