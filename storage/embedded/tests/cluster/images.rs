@@ -284,6 +284,7 @@ fn bulk_load_is_stored_without_reading_its_log_back() {
 #[test]
 fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
     const RECORDS: u64 = 24_000;
+    const MTR_RECORDS: usize = 50;
     const RECORD_BYTES: u64 = 100;
     let shard = ShardOptions {
         log_bytes: 64 << 20,
@@ -297,13 +298,15 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
     let (mut model, mut random) = (Model::default(), SeededRng::new(3));
     // As in an index that grows under a bulk UPDATE, each chunk is the first to change a few pages. The read floor holds
     // coalescing back meanwhile.
-    for record in 0..RECORDS {
-        let page = PageId::new(random.below(200 + record / 60) * 7919 % 2048);
-        let last = model.put(&volume, &[page], &noise(&mut random, RECORD_BYTES as usize));
-        if record % 200 == 199 {
-            volume.wait_durable_blocking(last).expect("durable");
-            model.prune_below(last);
+    // Each mini-transaction is flushed on its own, so that the sizes of the log's blocks do not depend on timing.
+    for record in (0..RECORDS).step_by(MTR_RECORDS) {
+        let mut pages = std::collections::BTreeSet::new();
+        while pages.len() < MTR_RECORDS {
+            pages.insert(PageId::new(random.below(200 + record / 60) * 7919 % 2048));
         }
+        let last = model.put_each(&volume, &Vec::from_iter(pages), || noise(&mut random, RECORD_BYTES as usize));
+        volume.wait_durable_blocking(last).expect("durable");
+        model.prune_below(last);
     }
     let (before, deadline) =
         (storage.log_bytes.load(Ordering::Relaxed), Instant::now() + Duration::from_secs(60));

@@ -41,9 +41,14 @@ pub struct Model {
 impl Model {
     /// Appends one mini-transaction that puts this text into each of these pages, as a new first item.
     pub fn put(&mut self, volume: &Volume, pages: &[PageId], text: &[u8]) -> Lsn {
+        self.put_each(volume, pages, || text.to_vec())
+    }
+
+    /// Like `put`, but calls `text` for each page.
+    pub fn put_each(&mut self, volume: &Volume, pages: &[PageId], mut text: impl FnMut() -> Vec<u8>) -> Lsn {
         let highest = pages.iter().max().expect("a mini-transaction has a page");
         volume.reserve_pages(*highest).expect("the volume grows");
-        let mut records: Vec<PendingRecord> = pages.iter().map(|page| self.change(*page, text)).collect();
+        let mut records: Vec<PendingRecord> = pages.iter().map(|page| self.change(*page, &text())).collect();
         let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();
         let reservation = volume.reserve(records.len() as u32, bytes as u32).expect("there is room");
         let mut changed = Vec::new();
