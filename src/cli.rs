@@ -41,7 +41,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 #[derive(Parser)]
 #[command(name = "redoubt", version = program::version())]
 #[command(
-    after_help = "Encryption at rest: REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND in the environment gives the master keys."
+    after_help = "`snapshot`, `clone`, and `backup list` and its siblings are commands of `ctl` that also work without that word.\n\n\
+        Encryption at rest: REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND in the environment gives the master keys."
 )]
 struct Arguments {
     /// Uses a distinct exit code for each kind of failure, instead of 1 for all.

@@ -1,6 +1,6 @@
 //! Command-line parsing: PGDATA, `pg_ctl`'s argument order, and the directory that a command operates on.
 
-use super::{Arguments, hints};
+use super::{Arguments, backups, hints};
 use crate::admin::status::diagnosis::start_advice;
 use crate::datadir::directory::Mode;
 use crate::datadir::topology::Topology;
@@ -8,7 +8,7 @@ use crate::datadir::{process_discovery, user};
 use crate::error::{Error, Result};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Command, CommandFactory};
+use clap::{ArgMatches, Command, CommandFactory, Subcommand};
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -20,7 +20,7 @@ pub(super) fn definition() -> Command {
 
 /// Parses the command line. Exits on a usage error or a request for help.
 pub(super) fn matches() -> ArgMatches {
-    let words = move_command_first(std::env::args_os().collect());
+    let words = insert_implied_ctl(move_command_first(std::env::args_os().collect()));
     let parsed = definition().try_get_matches_from(&words).or_else(|error| match error.kind() {
         ErrorKind::ArgumentConflict => with_restore_style_clone().try_get_matches_from(&words).or(Err(error)),
         _ => Err(error),
@@ -149,6 +149,21 @@ fn move_command_first(mut words: Vec<OsString>) -> Vec<OsString> {
         && let Some(at) = (first..words.len()).find(is_command)
     {
         words[first..=at].rotate_right(1);
+    }
+    words
+}
+
+/// Inserts `ctl` before `snapshot`, `clone` and the subcommands of `backup`, which may be given without it.
+fn insert_implied_ctl(mut words: Vec<OsString>) -> Vec<OsString> {
+    let word = |at: usize| words.get(at).and_then(|word| word.to_str());
+    let first = 1 + usize::from(word(1) == Some("--detailed-exit-codes"));
+    let is_implied = match word(first) {
+        Some("snapshot" | "clone") => true,
+        Some("backup") => word(first + 1).is_some_and(backups::Arguments::has_subcommand),
+        _ => false,
+    };
+    if is_implied {
+        words.insert(first, "ctl".into());
     }
     words
 }

@@ -66,6 +66,16 @@ impl Shell {
 }
 
 #[test]
+fn backup_commands_work_without_ctl() {
+    let shell = Shell::new();
+    let _server = shell.start("data", "-c archive_mode=on");
+    shell.check("redoubt backup", 0, "base backup done");
+    shell.check("redoubt backup list", 0, "restorable from");
+    shell.check("redoubt snapshot create monday && redoubt snapshot list", 0, "monday");
+    shell.check("redoubt --detailed-exit-codes clone --from data -D copy && ls copy", 0, "postgresql.conf");
+}
+
+#[test]
 fn a_wrong_command_gets_a_helpful_hint() {
     let shell = Shell::new();
     for (line, hint) in [
