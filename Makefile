@@ -59,10 +59,13 @@ help:
 	@echo "make test-upgrade   clusters of the last three releases, which are built once, are upgraded under load"
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
+# These tests pause the server at named steps, which only a build with the feature test-hooks allows.
+faults failover: export TEST_HOOKS := 1
+
 build:
 	@[ -e $(BIN) ] || [ "$(PROFILE)" = dev ] || tools/estimate-build
 	@started=$$(date +%s); \
-	tools/reuse-build cargo build --profile $(or $(PROFILE),release) --package redoubt; \
+	tools/reuse-build cargo build --profile $(or $(PROFILE),release) --package redoubt $(if $(TEST_HOOKS),--features test-hooks); \
 	echo "built $(BIN) in $$(( $$(date +%s) - started )) s"
 
 run:

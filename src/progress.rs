@@ -1,15 +1,10 @@
 //! Progress reporting for long operations. As with logging, the operation reports and the command line decides what is
 //! shown.
 
-use std::fs::{self, File};
-use std::io::Write;
-use std::path::PathBuf;
-use std::sync::OnceLock;
-use std::time::Duration;
+#[cfg(feature = "test-hooks")]
+mod test_hook;
 
-/// For tests: the environment variable that names a directory in which [`step`] records steps and checks whether to
-/// wait.
-const STEPS_VARIABLE: &str = "REDOUBT_TEST_STEPS";
+use std::sync::OnceLock;
 
 /// Creates a progress display with a label. The result is called with the amount done and the total, and the display
 /// ends when it is dropped.
@@ -33,17 +28,8 @@ pub(crate) fn show<T>(label: &str, work: impl FnOnce(&mut dyn FnMut(u64, u64)) -
 /// Marks a named intermediate state of a multi-step operation. From each such state the operation can be finished or
 /// undone, even after a kill or on a full disk; `conformance/tests/faults/steps.rs` tests them all.
 ///
-/// In a test's directory, the name is appended to the file `passed`. If a file with the step's name exists, it is
-/// renamed to `waiting`, and this thread waits until it is removed.
-pub(crate) fn step(name: &str) {
-    let Some(dir) = std::env::var_os(STEPS_VARIABLE).map(PathBuf::from) else { return };
-    let (passed, waiting) =
-        (File::options().create(true).append(true).open(dir.join("passed")), dir.join("waiting"));
-    let _the_test_will_notice =
-        passed.and_then(|mut passed| passed.write_all(format!("{name}\n").as_bytes()));
-    if fs::rename(dir.join(name), &waiting).is_ok() {
-        while waiting.exists() {
-            std::thread::park_timeout(Duration::from_millis(10));
-        }
-    }
+/// It does nothing without the Cargo feature `test-hooks`.
+pub(crate) fn step(_name: &str) {
+    #[cfg(feature = "test-hooks")]
+    test_hook::record_and_pause(_name);
 }
