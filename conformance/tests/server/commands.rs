@@ -66,16 +66,6 @@ impl Shell {
 }
 
 #[test]
-fn backup_commands_work_without_ctl() {
-    let shell = Shell::new();
-    let _server = shell.start("data", "-c archive_mode=on");
-    shell.check("redoubt backup", 0, "base backup done");
-    shell.check("redoubt backup list", 0, "restorable from");
-    shell.check("redoubt snapshot create monday && redoubt snapshot list", 0, "monday");
-    shell.check("redoubt --detailed-exit-codes clone --from data -D copy && ls copy", 0, "postgresql.conf");
-}
-
-#[test]
 fn a_wrong_command_gets_a_helpful_hint() {
     let shell = Shell::new();
     for (line, hint) in [
@@ -83,7 +73,7 @@ fn a_wrong_command_gets_a_helpful_hint() {
         ("redoubt restart", "use 'redoubt stop', then"),
         ("redoubt initdb -D data", "the first 'redoubt start"),
         ("redoubt promote", "try 'redoubt ctl promote'"),
-        ("redoubt backup list", "try 'redoubt ctl backup list'"),
+        ("redoubt failover", "try 'redoubt ctl failover'"),
         ("redoubt node list", "try 'redoubt ctl node list'"),
         ("redoubt ctl restore", "try 'redoubt restore'"),
         ("redoubt ctl snapshot delete s", "try 'redoubt ctl snapshot drop'"),
@@ -125,6 +115,10 @@ fn an_embedded_server_is_backed_up_reloaded_and_stopped() {
     shell.check("redoubt ctl snapshot list", 0, "no snapshots");
     shell.check("redoubt ctl snapshot create monday >/dev/null; redoubt ctl snapshot list", 0, "\nmonday  2");
     shell.check("redoubt ctl clone --from data -D new --copies 1", 0, "redoubt start -D new");
+    // These commands also work without `ctl`.
+    shell.check("redoubt backup list", 0, "restorable from");
+    shell.check("redoubt snapshot list", 0, "\nmonday  2");
+    shell.check("redoubt --detailed-exit-codes clone --from data -D short --copies 1", 0, "start -D short");
     shell.check("redoubt ctl failover", 1, "--readers is running in \"data\"\n");
 
     shell.check_reload(&server);
