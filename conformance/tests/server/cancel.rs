@@ -83,7 +83,7 @@ fn chains_of_subqueries_are_planned() {
     assert!(faults.is_empty(), "{faults:#?}");
 }
 
-/// Runs the cases, stopping each statement after `delay`. `is_victim` selects runs by the case's index, the run's index
+/// Runs the cases, stopping each statement after `delay`. `is_chosen` selects runs by the case's index, the run's index
 /// and the case's number of runs.
 fn sweep(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> bool) {
     let only = std::env::var("CANCEL_ONLY").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The PostgreSQL version of a volume's catalogs, stored in [`Register::PostgresVersion`].
+//! The PostgreSQL version of a volume's catalogs, stored in [`ControlRegister::PostgresVersion`].
 //!
 //! The lowest byte is the major version, or 0 in volumes that predate the register. During an upgrade, the next byte is
 //! the new version and the remaining bytes are the upgrading transaction's ID, so its commit changes the rows and the

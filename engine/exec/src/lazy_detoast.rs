@@ -1,5 +1,5 @@
 //! Lazy detoasting: TOASTed values are read after the rest of their row, or never. Until then the slot contains a
-//! [`Datum::Unread`], and the statement's snapshot keeps the value from being removed.
+//! [`Datum::Toasted`], and the statement's snapshot keeps the value from being removed.
 
 use crate::exec::Exec;
 use crate::table::deform_into;
@@ -34,7 +34,7 @@ pub(crate) fn read_column(
 }
 
 impl Exec<'_> {
-    /// Reads columns of a row into their slots. TOASTed values are not fetched for slots where `needs_outer_row` is
+    /// Reads columns of a row into their slots. TOASTed values are not fetched for slots where `is_late` is
     /// true.
     #[inline]
     pub(crate) fn deform_partial(

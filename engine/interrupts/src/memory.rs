@@ -224,7 +224,7 @@ fn flush_charges(account: &Account) -> i64 {
     account.retained_bytes()
 }
 
-/// Updates the account, and measures the process's memory if a measurement is due. A nonzero `declared_block_bytes`
+/// Updates the account, and measures the process's memory if a measurement is due. A nonzero `claimed_bytes`
 /// forces a measurement.
 #[cold]
 fn sample(claimed_bytes: usize) -> PgResult<()> {

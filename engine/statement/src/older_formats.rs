@@ -15,7 +15,7 @@ use redoubt_plan::partition::JSONB_HASH_FUNCTIONS;
 use redoubt_version::is_built_in;
 use std::collections::BTreeSet;
 
-/// A migration of stored data. Its discriminant is its bit number in [`Register::Migrations`].
+/// A migration of stored data. Its discriminant is its bit number in [`ControlRegister::Migrations`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Migration {
     /// Up to format 3, definitions were stored as SQL, and keys retained the trailing spaces of `bpchar` domains in

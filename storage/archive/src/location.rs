@@ -20,7 +20,7 @@ pub(crate) enum LocationKind {
 
 impl Location {
     /// Parses a directory path (absolute, or relative to `home`) or a `file://` or `s3://` URL. Accepts the output of
-    /// `DisplayFactory`.
+    /// `Display`.
     ///
     /// # Errors
     /// For any other URL.

@@ -200,7 +200,7 @@ impl MetadataStore for Kubernetes {
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         let receipt = getrandom::u64().map_err(|error| MetadataError::Failed(error.to_string()))?;
-        // `possible_lost_write_error` is the revision of the first attempt that got no response and may have been
+        // `in_doubt` is the revision of the first attempt that got no response and may have been
         // stored.
         let (begun, mut in_doubt, mut pause_ms) = (Instant::now(), None, 4);
         loop {

@@ -42,7 +42,7 @@ impl Placement {
         self.exceptions.get(&pg).copied().unwrap_or(pg.get() as usize % self.shard_count)
     }
 
-    /// Parses the output of `DisplayFactory`. Returns `None` if the text is malformed or needs more than `shards`
+    /// Parses the output of `Display`. Returns `None` if the text is malformed or needs more than `shards`
     /// shards.
     pub fn parse(text: &str, shards: usize) -> Option<Self> {
         let mut words = text.split(',');

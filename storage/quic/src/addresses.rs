@@ -22,7 +22,7 @@ pub struct NodeAddress {
 }
 
 impl NodeAddress {
-    /// Parses the format that `DisplayFactory` writes.
+    /// Parses the format that `Display` writes.
     pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.split(' ');
         let (incarnation, placement) = (words.next()?.parse().ok()?, words.next()?);

@@ -55,7 +55,7 @@ impl fmt::Display for MemberName {
 }
 
 impl MemberName {
-    /// Parses a name in the format that `DisplayFactory` writes. Returns `None` if it is not a member name.
+    /// Parses a name in the format that `Display` writes. Returns `None` if it is not a member name.
     pub fn parse(text: &str) -> Option<Self> {
         if text == "writer" {
             return Some(Self::Writer);

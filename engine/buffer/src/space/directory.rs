@@ -106,7 +106,7 @@ impl PageContent {
         Ok(Self { id, entries, has_free_space: page.fits(ENTRY_BYTES), next })
     }
 
-    /// Reads the chain from `next` to its end. `is_usable` identifies the pages before `next`, to detect a cycle.
+    /// Reads the chain from `next` to its end. `is_known` identifies the pages before `next`, to detect a cycle.
     fn read_chain(
         pool: &BufferPool,
         mut next: Option<PageId>,

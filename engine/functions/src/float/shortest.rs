@@ -148,7 +148,7 @@ fn equal(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
 
 /// The fast path: returns the decimal of at most `certain` digits that round-trips to the value, if there is one, as
 /// there is for most user-entered values. Such a decimal is unique, and has too few bits to fall on an interval bound.
-/// `round_trips` tests whether the digits divided by a power of ten equal the value.
+/// `reads_back` tests whether the digits divided by a power of ten equal the value.
 fn short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool) -> Option<Decimal> {
     let whole_bits = ((value.to_bits() >> 52) & 0x7FF) as i32 - 1022;
     // 77 / 256 is about the decimal logarithm of 2. A wrong guess only fails the tests below.

@@ -70,7 +70,7 @@ impl Recovery {
         })
     }
 
-    /// Runs until the volume is open. With `has_early_reads`, a slow recovery returns as soon as pages can be read.
+    /// Runs until the volume is open. With `reads_early`, a slow recovery returns as soon as pages can be read.
     pub(super) fn run(&mut self, changes: &MembershipDriver, reads_early: bool) -> Result<(), OpenError> {
         let begun = Instant::now();
         while !self.machine.is_readable() {
