@@ -1,5 +1,5 @@
 //! Lazy detoasting: TOASTed values are read after the rest of their row, or never. Until then the slot contains a
-//! [`Datum::Unread`], and the statement's snapshot keeps the value from being removed.
+//! [`Datum::Toasted`], and the statement's snapshot keeps the value from being removed.
 
 use crate::exec::Exec;
 use crate::table::deform_into;

@@ -24,7 +24,7 @@ use redoubt_txn::{Interrupt, Interrupts};
 use rustc_hash::FxHashMap;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -80,6 +80,8 @@ pub struct Instance {
     pub(crate) mock_scram_key: [u8; 32],
     /// The number of configuration reloads. A session that has seen fewer applies the new settings.
     reload_count: AtomicU32,
+    /// The time of the last configuration reload, or `i64::MIN` if there has been none.
+    reloaded_us: AtomicI64,
     reload_callback: Mutex<Option<ReloadFn>>,
     read_config_files: Mutex<Option<ReadConfigFilesFn>>,
     pub(crate) archiver: OnceLock<Box<dyn ArchiveControl>>,
@@ -194,6 +196,7 @@ impl Instance {
             totals: Mutex::default(),
             mock_scram_key: random_key(),
             reload_count: AtomicU32::new(0),
+            reloaded_us: AtomicI64::new(i64::MIN),
             reload_callback: Mutex::new(None),
             read_config_files: Mutex::new(None),
             archiver: OnceLock::new(),
@@ -240,6 +243,7 @@ impl Instance {
         self.shared.engine.txns().set_change_log_limit(crate::replication::retention_bytes(&adopted));
         *settings = Arc::new(adopted);
         crate::log::files::apply_settings(&settings);
+        self.reloaded_us.store(redoubt_functions::timestamp::now_us(), Ordering::Relaxed);
         self.reload_count.fetch_add(1, Ordering::Release);
         refused
     }
@@ -337,6 +341,11 @@ impl Instance {
     /// When the server started, microseconds since 2000-01-01 UTC.
     pub(crate) fn started_us(&self) -> i64 {
         self.started_us
+    }
+
+    /// When the configuration was last loaded, in microseconds since 2000-01-01 UTC.
+    pub(crate) fn config_loaded_us(&self) -> i64 {
+        self.reloaded_us.load(Ordering::Relaxed).max(self.started_us)
     }
 
     /// Cancels a session's running statement, if `secret` matches the session's cancel key.

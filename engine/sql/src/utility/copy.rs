@@ -20,7 +20,7 @@ impl Cursor<'_> {
         let name = self.parse_qualified_name()?;
         let columns = self.parse_optional_column_list()?;
         let is_from = self.expect_one_of(&["from", "to"])? == "from";
-        let (filename, is_program) = self.parse_copy_file(is_from)?;
+        let (filename, is_program) = self.parse_copy_file()?;
         self.parse_legacy_delimiters(&mut options)?;
         self.parse_copy_option_list(&mut options)?;
         let where_pos = self.pos();
@@ -41,7 +41,7 @@ impl Cursor<'_> {
             Box::new(Statement { text_range: start..self.last_token_end(), kind, notices: Vec::new() });
         self.expect_rparen()?;
         self.expect("to")?;
-        let (filename, is_program) = self.parse_copy_file(false)?;
+        let (filename, is_program) = self.parse_copy_file()?;
         let mut options = Vec::new();
         self.parse_copy_option_list(&mut options)?;
         Ok(UtilityStatement::Copy(Copy {
@@ -56,7 +56,7 @@ impl Cursor<'_> {
 
     /// Parses COPY's file name, PROGRAM command, or STDIN or STDOUT. Either of those two keywords is accepted in both
     /// directions.
-    fn parse_copy_file(&mut self, _is_from: bool) -> PgResult<(Option<String>, bool)> {
+    fn parse_copy_file(&mut self) -> PgResult<(Option<String>, bool)> {
         let pos = self.pos();
         let is_program = self.eat("program");
         if self.at_any(&["stdin", "stdout"]) {
