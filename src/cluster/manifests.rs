@@ -1,4 +1,4 @@
-//! An instance that steps down stores a [`Manifest`] of its sessions in the metadata store, where its successor is sure
+//! An instance that steps down stores a [`HandoverManifest`] of its sessions in the metadata store, where its successor is sure
 //! to find it before serving clients. The successor replaces it with a report for `redoubt ctl`. The sessions
 //! themselves are transferred through the routers.
 //!

@@ -52,7 +52,7 @@ pub struct Tls {
 
 impl Tls {
     /// Loads PEM files: the server's certificate chain and key, the authorities that sign client certificates, and the
-    /// revocation lists. If `is_movable` is false, rustls also handles a session's records after the handshake.
+    /// revocation lists. If `supports_handover` is false, rustls also handles a session's records after the handshake.
     ///
     /// # Errors
     /// Returns a sentence in PostgreSQL's wording that names the file, if it is unreadable or not PEM, or if the key is

@@ -13,7 +13,11 @@ const GOLDEN_FILE: &str = "conformance/stored_names.txt";
 const SHOWN_BY_DEBUG: &[(&str, &str)] = &[
     ("src/import/journal.rs", "RowKind"),
     ("src/import/journal.rs", "Phase"),
-    ("src/admin/nodes.rs", "State"),
+    ("src/admin/nodes.rs", "NodeState"),
+    ("src/instance/metrics/list.rs", "MetricType"),
+    ("engine/session/src/cluster.rs", "Role"),
+    ("engine/txn/src/locks.rs", "LockMode"),
+    ("data-api/src/fault.rs", "ApiErrorKind"),
 ];
 
 /// The macro calls in this file list the stored names of query trees.

@@ -115,7 +115,7 @@ pub fn reserve_values(row: SequenceRow, of: &PgSequence, name: &str) -> PgResult
             }
         }
     }
-    let row = SequenceRow { last_value: last_value, log_cnt: logged - wanted, is_called: true };
+    let row = SequenceRow { last_value, log_cnt: logged - wanted, is_called: true };
     Ok(ReservedValues { row, first_value, last_value })
 }
 

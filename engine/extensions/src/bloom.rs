@@ -10,7 +10,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.0",
     comment: "indexes of Bloom filters over several columns",
     trusted: false,
-    define_objects: define_objects,
+    define_objects,
 };
 
 fn define_objects(x: &mut ExtensionDefinition) {

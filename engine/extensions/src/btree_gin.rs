@@ -12,7 +12,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.3",
     comment: "GIN operator classes for ordered types",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 /// A GIN operator class that indexes each value under a single key, its B-tree key. The type OID only matters for

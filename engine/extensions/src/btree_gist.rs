@@ -15,7 +15,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.7",
     comment: "GiST operator classes for ordered types",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 /// The types for which `btree_gist` defines an operator class. `btree_gin` has classes for all of them as well.

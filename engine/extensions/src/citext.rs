@@ -16,7 +16,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.6",
     comment: "text that compares without regard to case",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 static CITEXT: ExtensionType = ExtensionType {

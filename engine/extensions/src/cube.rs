@@ -17,7 +17,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.5",
     comment: "boxes and points of many dimensions",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 static CUBE: ExtensionType = ExtensionType {

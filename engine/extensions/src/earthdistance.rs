@@ -15,7 +15,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.1",
     comment: "great-circle distances on the Earth",
     trusted: false,
-    define_objects: define_objects,
+    define_objects,
 };
 
 const RADIUS_METRES: f64 = 6_378_168.0;

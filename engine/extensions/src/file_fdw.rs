@@ -9,7 +9,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.0",
     comment: "foreign tables over files of the server",
     trusted: false,
-    define_objects: define_objects,
+    define_objects,
 };
 
 fn define_objects(x: &mut ExtensionDefinition) {

@@ -14,7 +14,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.1",
     comment: "edit distances and phonetic codes",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 const MAX_ARGUMENT_CHARS: usize = 255;

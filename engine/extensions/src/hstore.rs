@@ -18,7 +18,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.8",
     comment: "sets of keys with values",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 static HSTORE: ExtensionType = ExtensionType {

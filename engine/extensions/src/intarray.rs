@@ -17,7 +17,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.5",
     comment: "arrays of integers as sets",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 static QUERY_INT: ExtensionType = ExtensionType {

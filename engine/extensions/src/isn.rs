@@ -18,7 +18,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.2",
     comment: "standard numbers of products, books, music and serials",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 struct NumberType {

@@ -21,7 +21,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.2",
     comment: "paths of labels in a tree",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 const MAX_LEVELS: usize = 65535;

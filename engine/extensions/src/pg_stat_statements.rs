@@ -20,7 +20,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.10",
     comment: "calls, time and rows of statements",
     trusted: false,
-    define_objects: define_objects,
+    define_objects,
 };
 
 const MAX_QUERY_BYTES: usize = 16 * 1024;

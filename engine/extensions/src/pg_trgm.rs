@@ -16,7 +16,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.6",
     comment: "similarity of texts, and indexes for it, by trigrams",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 const THRESHOLD_SETTING: &str = "pg_trgm.similarity_threshold";

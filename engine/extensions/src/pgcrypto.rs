@@ -22,7 +22,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.3",
     comment: "digests, password hashes and encryption",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 const MAX_RANDOM_BYTES: usize = 1024;

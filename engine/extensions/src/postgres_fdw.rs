@@ -10,7 +10,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.1",
     comment: "foreign tables on other servers",
     trusted: false,
-    define_objects: define_objects,
+    define_objects,
 };
 
 fn define_objects(x: &mut ExtensionDefinition) {

@@ -18,7 +18,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.0",
     comment: "pivot tables and walks through trees",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 type TextRow = Vec<Option<String>>;

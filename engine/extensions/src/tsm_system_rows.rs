@@ -9,7 +9,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.0",
     comment: "TABLESAMPLE by a number of rows",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 fn define_objects(x: &mut ExtensionDefinition) {

@@ -13,7 +13,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.1",
     comment: "text without diacritics",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 /// The replacement for each character. Each line of the file has a replacement, followed by the characters that

@@ -15,7 +15,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "1.1",
     comment: "UUID generators",
     trusted: true,
-    define_objects: define_objects,
+    define_objects,
 };
 
 /// The number of microseconds from 1582-10-15, the epoch of version 1 UUIDs, to 2000-01-01.

@@ -23,7 +23,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     version: "0.8.1",
     comment: "vectors and distances between them",
     trusted: false,
-    define_objects: define_objects,
+    define_objects,
 };
 
 static VECTOR: ExtensionType =

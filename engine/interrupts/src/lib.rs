@@ -81,7 +81,7 @@ pub fn check_periodically() -> PgResult<()> {
 }
 
 /// A very cheap interrupt check for loops that allocate a little per iteration and only run long if they allocate a
-/// lot. It costs one comparison, and does nothing while the statement uses less than [`memory::STEP_BYTES`].
+/// lot. It costs one comparison, and does nothing while the statement uses less than [`memory::MEASUREMENT_STEP_BYTES`].
 ///
 /// # Errors
 /// Same as [`check`].

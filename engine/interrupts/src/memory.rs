@@ -7,7 +7,7 @@
 //!
 //! Calling code must follow two rules. It calls [`check_allocation`] before it fills a large amount of memory without
 //! checking for interrupts. Memory that it allocates or frees for a shared cache or for storage is handled inside
-//! [`uncharged`], or reported with [`adjust`].
+//! [`without_charging`], or reported with [`adjust_charge`].
 
 mod account;
 mod allocator;
@@ -43,9 +43,9 @@ const NEVER_SAMPLE: u64 = u64::MAX;
 /// A thread's allocation counters, and how much of them has been charged to an account.
 struct AllocationMeter {
     counters: Cell<AllocationCounters>,
-    /// The value of [`Counters::allocated_plus_freed_bytes`] at which [`check`] takes the next sample.
+    /// The value of [`AllocationCounters::allocated_plus_freed_bytes`] at which [`check`] takes the next sample.
     next_sample_bytes: Cell<u64>,
-    /// The value of [`Counters::net_bytes`] up to which allocations have been charged.
+    /// The value of [`AllocationCounters::net_bytes`] up to which allocations have been charged.
     charged_net_bytes: Cell<i64>,
     /// When to measure the process's memory next. Only set near the limit.
     next_measurement: Cell<Option<Instant>>,

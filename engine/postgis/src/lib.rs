@@ -27,7 +27,7 @@ pub const EXTENSION: Extension = Extension {
     version: "3.3.2",
     comment: "PostGIS geometry and geography spatial types and functions",
     trusted: false,
-    define_objects: define_objects,
+    define_objects,
 };
 
 fn define_objects(x: &mut ExtensionDefinition) {

@@ -66,7 +66,7 @@ spec:
                 description: "Permits changes that stop the cluster: a new major version, or an image with other formats."
                 type: boolean
               archive:
-                description: Where the continuous backup goes. The cluster gets a folder of its own there.
+                description: The location of the continuous backup. The cluster gets its own folder there.
                 nullable: true
                 properties:
                   claim:
@@ -78,7 +78,7 @@ spec:
                     nullable: true
                     type: string
                   url:
-                    description: "`s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`."
+                    description: "The archive's URL: `s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`."
                     nullable: true
                     pattern: ^s3://[^\s?]+\?\S+$
                     type: string
@@ -88,7 +88,9 @@ spec:
                   rule: has(self.url) != has(self.claim)
               copies:
                 default: 6
-                description: Copies of the data, each on a storage node. It cannot change.
+                description: >-
+                  The number of copies of the data, each on its own storage node. It cannot be
+                  changed later.
                 enum:
                 - 1
                 - 3
@@ -100,12 +102,12 @@ spec:
                 - extensions: []
                   name: app
                   owner: app
-                description: Databases to create. One that leaves the list is not dropped.
+                description: Databases to create. A database that is removed from the list is not dropped.
                 items:
                   properties:
                     extensions:
                       default: []
-                      description: Extensions to create in it.
+                      description: The extensions to create in the database.
                       items:
                         pattern: ^[ -~]{1,63}$
                         type: string
@@ -114,7 +116,9 @@ spec:
                       pattern: ^[ -~]{1,63}$
                       type: string
                     owner:
-                      description: It is created with a login unless `roles` lists it.
+                      description: >-
+                        The role that owns the database. Unless `roles` lists it, it is created as a
+                        role that can log in.
                       pattern: ^[a-z]([a-z0-9_]{0,61}[a-z0-9])?$
                       type: string
                   required:
@@ -140,7 +144,7 @@ spec:
                 nullable: true
                 type: string
               image:
-                description: The server's image. Without it, the cluster follows the chart's `serverImage`.
+                description: The server's container image. Defaults to the Helm chart's `serverImage`.
                 nullable: true
                 type: string
               imagePullSecrets:
@@ -150,20 +154,20 @@ spec:
                   type: string
                 type: array
               instances:
-                description: The pods of the writer and the readers.
+                description: Resources and scheduling for the pods of the writer and the readers.
                 nullable: true
                 properties:
                   nodeSelector:
                     additionalProperties:
                       type: string
                     default: {}
-                    description: As in a pod.
+                    description: The pods' node selector, as in a pod spec.
                     type: object
                   resources:
                     default:
                       limits: {}
                       requests: {}
-                    description: As in a container.
+                    description: CPU and memory requests and limits, as in a container spec.
                     properties:
                       limits:
                         additionalProperties:
@@ -180,7 +184,7 @@ spec:
                     type: object
                   tolerations:
                     default: []
-                    description: As in a pod.
+                    description: The pods' tolerations, as in a pod spec.
                     items:
                       description: >-
                         The pod this Toleration is attached to tolerates any taint that matches the
@@ -220,20 +224,20 @@ spec:
                     type: array
                 type: object
               nodes:
-                description: The pods of storage nodes.
+                description: Resources and scheduling for the pods of the storage nodes.
                 nullable: true
                 properties:
                   nodeSelector:
                     additionalProperties:
                       type: string
                     default: {}
-                    description: As in a pod.
+                    description: The pods' node selector, as in a pod spec.
                     type: object
                   resources:
                     default:
                       limits: {}
                       requests: {}
-                    description: As in a container.
+                    description: CPU and memory requests and limits, as in a container spec.
                     properties:
                       limits:
                         additionalProperties:
@@ -250,7 +254,7 @@ spec:
                     type: object
                   tolerations:
                     default: []
-                    description: As in a pod.
+                    description: The pods' tolerations, as in a pod spec.
                     items:
                       description: >-
                         The pod this Toleration is attached to tolerates any taint that matches the
@@ -299,44 +303,52 @@ spec:
                 type: integer
               readers:
                 default: 1
-                description: Instances beside the writer.
+                description: The number of read-only instances in addition to the writer.
                 format: int32
                 maximum: 15.0
                 minimum: 0.0
                 type: integer
               roles:
                 default: []
-                description: Roles to create and keep so. One that leaves the list is not dropped.
+                description: >-
+                  Roles to create and keep as specified. A role that is removed from the list is
+                  not dropped.
                 items:
                   properties:
                     connectionLimit:
-                      description: CONNECTION LIMIT; -1 is none.
+                      description: The role's CONNECTION LIMIT; -1 means no limit.
                       format: int32
                       maximum: 1000000.0
                       minimum: -1.0
                       nullable: true
                       type: integer
                     createDatabase:
-                      description: CREATEDB. Like the other attributes, it is left as it is unless it is given.
+                      description: >-
+                        The role's CREATEDB attribute. Like the other attributes, it is not changed
+                        unless it is set here.
                       nullable: true
                       type: boolean
                     createRole:
-                      description: CREATEROLE.
+                      description: The role's CREATEROLE attribute.
                       nullable: true
                       type: boolean
                     login:
-                      description: True by default.
+                      description: Whether the role can log in. True by default.
                       nullable: true
                       type: boolean
                     memberOf:
                       default: []
-                      description: Roles that are granted to it. One that leaves the list is revoked.
+                      description: >-
+                        The roles that this role is a member of. A membership that is removed from the
+                        list is revoked.
                       items:
                         pattern: ^[ -~]{1,63}$
                         type: string
                       type: array
                     name:
-                      description: A role that can log in gets the Secret `CLUSTER-NAME`, with `-` for `_`.
+                      description: >-
+                        The role's name. A role that can log in gets a Secret named `CLUSTER-NAME`,
+                        with each `_` replaced by `-`.
                       pattern: ^[a-z]([a-z0-9_]{0,61}[a-z0-9])?$
                       type: string
                     passwordSecret:
@@ -344,7 +356,7 @@ spec:
                       nullable: true
                       type: string
                     replication:
-                      description: REPLICATION.
+                      description: The role's REPLICATION attribute.
                       nullable: true
                       type: boolean
                   required:
@@ -355,7 +367,9 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               seccompProfile:
-                description: A profile that allows io_uring, as a path below the kubelet's seccomp directory.
+                description: >-
+                  A seccomp profile that allows io_uring, as a path below the kubelet's seccomp
+                  directory.
                 nullable: true
                 type: string
               settings:
@@ -366,24 +380,24 @@ spec:
                 description: Settings of `postgresql.conf`.
                 type: object
               snapshots:
-                description: Snapshots on a schedule.
+                description: A schedule for taking snapshots.
                 nullable: true
                 properties:
                   keep:
                     default: 7
-                    description: How many of the scheduled snapshots stay.
+                    description: How many of the scheduled snapshots are kept.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
                     type: integer
                   schedule:
-                    description: Five fields as in cron, in UTC.
+                    description: "When to take snapshots: a five-field cron expression, in UTC."
                     type: string
                 required:
                 - schedule
                 type: object
               source:
-                description: Where the first data come from.
+                description: The source of the cluster's initial data.
                 nullable: true
                 oneOf:
                 - required:
@@ -394,10 +408,12 @@ spec:
                   - import
                 properties:
                   clone:
-                    description: Starts from such a moment without writing its pages to the storage nodes.
+                    description: >-
+                      Starts from a point in time in an archive, without first writing its pages to
+                      the storage nodes.
                     properties:
                       archive:
-                        description: Any other archive.
+                        description: The archive to read, if it is not that of a Cluster in this namespace.
                         nullable: true
                         properties:
                           claim:
@@ -409,7 +425,7 @@ spec:
                             nullable: true
                             type: string
                           url:
-                            description: "`s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`."
+                            description: "The archive's URL: `s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`."
                             nullable: true
                             pattern: ^s3://[^\s?]+\?\S+$
                             type: string
@@ -418,37 +434,43 @@ spec:
                         - message: give either url or claim
                           rule: has(self.url) != has(self.claim)
                       cluster:
-                        description: A Cluster of this namespace, also one that was deleted with `Retain`.
+                        description: >-
+                          The Cluster in this namespace whose archive is read. It may have been deleted
+                          with the policy `Retain`.
                         nullable: true
                         type: string
                       detach:
                         default: false
-                        description: Has a clone copy the shared pages, after which it no longer needs its source.
+                        description: >-
+                          Makes a clone copy the pages that it shares with its source, after which it no
+                          longer needs the source.
                         type: boolean
                       folder:
                         description: The folder within `archive`, as in its Cluster's `status.archiveFolder`.
                         nullable: true
                         type: string
                       lsn:
-                        description: A position, as `pg_current_wal_lsn()` gives it.
+                        description: The LSN to restore to, as `pg_current_wal_lsn()` returns it.
                         nullable: true
                         type: string
                       onDemand:
                         default: false
-                        description: Has a clone read the shared pages from the archive, and not copy them first.
+                        description: >-
+                          Makes a clone read the shared pages from the archive when they are needed,
+                          instead of copying them first.
                         type: boolean
                       restorePoint:
-                        description: A name given to `pg_create_restore_point()`.
+                        description: The restore point to restore to, as named in `pg_create_restore_point()`.
                         nullable: true
                         type: string
                       snapshot:
-                        description: A snapshot's name.
+                        description: The name of the snapshot to restore.
                         nullable: true
                         type: string
                       time:
                         description: >-
-                          A time with its offset from UTC. Without a target, the newest archived moment
-                          is taken.
+                          The time to restore to, with its offset from UTC. Without any target, the
+                          newest archived state is used.
                         nullable: true
                         type: string
                     type: object
@@ -460,14 +482,16 @@ spec:
                     - message: give at most one of time, lsn, restorePoint and snapshot
                       rule: "[has(self.time), has(self.lsn), has(self.restorePoint), has(self.snapshot)].filter(given, given).size() <= 1"
                   import:
-                    description: Copies a database of a running PostgreSQL, and follows it.
+                    description: >-
+                      Copies a database from a running PostgreSQL server, and replicates its later
+                      changes.
                     properties:
                       cutover:
                         default: false
-                        description: Finishes the move. Stop the source's writers first.
+                        description: Finishes the import. Stop all writes to the source first.
                         type: boolean
                       database:
-                        description: Its name here.
+                        description: The name of the imported database in this cluster.
                         pattern: ^[ -~]{1,63}$
                         type: string
                       exclude:
@@ -477,17 +501,17 @@ spec:
                           type: string
                         type: array
                       uriSecret:
-                        description: A Secret whose entry `uri` leads to the database to move.
+                        description: A Secret whose entry `uri` is the connection URI of the database to import.
                         type: string
                     required:
                     - database
                     - uriSecret
                     type: object
                   restore:
-                    description: Copies a moment of an archive.
+                    description: Restores the data from an archive, as of a point in time.
                     properties:
                       archive:
-                        description: Any other archive.
+                        description: The archive to read, if it is not that of a Cluster in this namespace.
                         nullable: true
                         properties:
                           claim:
@@ -499,7 +523,7 @@ spec:
                             nullable: true
                             type: string
                           url:
-                            description: "`s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`."
+                            description: "The archive's URL: `s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`."
                             nullable: true
                             pattern: ^s3://[^\s?]+\?\S+$
                             type: string
@@ -508,37 +532,43 @@ spec:
                         - message: give either url or claim
                           rule: has(self.url) != has(self.claim)
                       cluster:
-                        description: A Cluster of this namespace, also one that was deleted with `Retain`.
+                        description: >-
+                          The Cluster in this namespace whose archive is read. It may have been deleted
+                          with the policy `Retain`.
                         nullable: true
                         type: string
                       detach:
                         default: false
-                        description: Has a clone copy the shared pages, after which it no longer needs its source.
+                        description: >-
+                          Makes a clone copy the pages that it shares with its source, after which it no
+                          longer needs the source.
                         type: boolean
                       folder:
                         description: The folder within `archive`, as in its Cluster's `status.archiveFolder`.
                         nullable: true
                         type: string
                       lsn:
-                        description: A position, as `pg_current_wal_lsn()` gives it.
+                        description: The LSN to restore to, as `pg_current_wal_lsn()` returns it.
                         nullable: true
                         type: string
                       onDemand:
                         default: false
-                        description: Has a clone read the shared pages from the archive, and not copy them first.
+                        description: >-
+                          Makes a clone read the shared pages from the archive when they are needed,
+                          instead of copying them first.
                         type: boolean
                       restorePoint:
-                        description: A name given to `pg_create_restore_point()`.
+                        description: The restore point to restore to, as named in `pg_create_restore_point()`.
                         nullable: true
                         type: string
                       snapshot:
-                        description: A snapshot's name.
+                        description: The name of the snapshot to restore.
                         nullable: true
                         type: string
                       time:
                         description: >-
-                          A time with its offset from UTC. Without a target, the newest archived moment
-                          is taken.
+                          The time to restore to, with its offset from UTC. Without any target, the
+                          newest archived state is used.
                         nullable: true
                         type: string
                     type: object
@@ -551,25 +581,27 @@ spec:
                       rule: "[has(self.time), has(self.lsn), has(self.restorePoint), has(self.snapshot)].filter(given, given).size() <= 1"
                 type: object
               storage:
-                description: The members' volumes.
+                description: The persistent volumes of the storage nodes and instances.
                 properties:
                   instanceSize:
                     default: 10Gi
-                    description: Of each instance's volume, which holds caches and temporary files.
+                    description: The size of each instance's volume, which holds caches and temporary files.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
                     - message: give a size such as 100Gi
                       rule: isQuantity(self)
                   size:
-                    description: Of each storage node's volume. It can grow if the class allows that.
+                    description: >-
+                      The size of each storage node's volume. It can be increased if the storage
+                      class allows that.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
                     - message: give a size such as 100Gi
                       rule: isQuantity(self)
                   storageClassName:
-                    description: It cannot change.
+                    description: The StorageClass of the volumes. It cannot be changed later.
                     nullable: true
                     type: string
                 required:
@@ -602,7 +634,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: Accepted, Ready, Settled and, where they apply, Archiving and Imported.
+                description: "The cluster's conditions: Accepted, Ready, Settled and, where they apply, Archiving and Imported."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -650,7 +682,7 @@ spec:
                   type: object
                 type: array
               copies:
-                description: Storage nodes that have caught up, of all.
+                description: How many storage nodes have caught up, out of the total.
                 nullable: true
                 type: string
               image:
@@ -663,12 +695,12 @@ spec:
                 nullable: true
                 type: integer
               readerSelector:
-                description: Selects their pods.
+                description: The label selector for the readers' pods.
                 nullable: true
                 type: string
               readers:
                 default: 0
-                description: Readers that serve.
+                description: The number of readers that are serving.
                 format: int32
                 type: integer
               writer:
@@ -729,7 +761,7 @@ spec:
         description: A point in time that a Cluster's archive keeps until this object is deleted.
         properties:
           spec:
-            description: What to keep.
+            description: "The specification of a Snapshot: which cluster to take it of."
             properties:
               cluster:
                 description: A Cluster of this namespace that has an archive.
@@ -746,13 +778,13 @@ spec:
             nullable: true
             properties:
               bytes:
-                description: The size of the archived objects that it needs.
+                description: The size of the archived objects that the snapshot needs.
                 format: int64
                 nullable: true
                 type: integer
               conditions:
                 default: []
-                description: Ready.
+                description: The snapshot's conditions. The only one is Ready.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -800,15 +832,15 @@ spec:
                   type: object
                 type: array
               location:
-                description: The archive that has it.
+                description: The location of the archive that contains the snapshot.
                 nullable: true
                 type: string
               lsn:
-                description: Its position in the log.
+                description: The snapshot's LSN.
                 nullable: true
                 type: string
               time:
-                description: The moment that is kept.
+                description: The point in time that the snapshot preserves.
                 nullable: true
                 type: string
             type: object

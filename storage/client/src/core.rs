@@ -300,7 +300,7 @@ impl VolumeCore {
     /// batch.
     pub(crate) fn set_read_floor(&self, lsn: Lsn) {
         let before = self.read_floor.fetch_max(lsn.get(), Ordering::SeqCst);
-        // Load `lsn_to_announce` after raising the floor. `request_positions` does the reverse, so one of the two sees
+        // Load `lsn_to_announce` after raising the floor. `request_announcement` does the reverse, so one of the two sees
         // the other.
         if before < lsn.get() && lsn.get() >= self.lsn_to_announce.load(Ordering::SeqCst) {
             self.announce_if_requested(&mut self.write_state.lock());

@@ -157,7 +157,7 @@ impl Election {
         );
     }
 
-    /// Handles a heartbeat that an instance sent at `sent_ms` on its own clock. `epoch` is zero until the instance has
+    /// Handles a heartbeat that an instance sent at `heartbeat_sent_ms` on its own clock. `epoch` is zero until the instance has
     /// completed taking over as the writer.
     pub fn on_heartbeat(
         &mut self,

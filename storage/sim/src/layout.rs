@@ -95,7 +95,7 @@ impl Metadata {
         }
     }
 
-    fn to_layout_response(
+    fn make_layout_response(
         &mut self,
         request: &LayoutRequest,
         answer: StoreResponse<Arc<Membership>>,
@@ -129,7 +129,7 @@ impl World {
         }
         while let Some(((by, request), answer)) = self.metadata.store.poll(now_ms) {
             self.metadata.sync_from_store();
-            let answer = self.metadata.to_layout_response(&request, answer);
+            let answer = self.metadata.make_layout_response(&request, answer);
             if let Some(compute) = self.computes.iter_mut().find(|c| c.epoch == by) {
                 compute.membership_core.on_response(answer);
             }

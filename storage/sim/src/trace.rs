@@ -95,7 +95,7 @@ impl fmt::Display for MessageSummary<'_> {
                 write!(f, "ReadRange {} at {}", m.first_read.page, m.first_read.read_point)
             }
             Message::RangeReply(_) => f.write_str("RangeReply"),
-            Message::CompressedAppend(_) => f.write_str("PackedAppend"),
+            Message::CompressedAppend(_) => f.write_str("CompressedAppend"),
             Message::Seal(m) => write!(f, "Seal e{}", m.volume_epoch),
             Message::SealReport(m) => write!(
                 f,
@@ -123,7 +123,7 @@ impl fmt::Display for MessageSummary<'_> {
             },
             Message::GapFill(m) => {
                 let b = m.batch.summary();
-                write!(f, "Fill e{} {:?} records {}..{}", m.epochs.volume, m.source, b.first(), b.last())
+                write!(f, "GapFill e{} {:?} records {}..{}", m.epochs.volume, m.source, b.first(), b.last())
             }
             Message::GapRequest(m) => {
                 write!(f, "GapRequest e{} from s{} above {}", m.epochs.volume, m.from, m.scl)

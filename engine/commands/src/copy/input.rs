@@ -35,7 +35,7 @@ pub(super) struct Input<'a> {
     encoding: Encoding,
     /// Bytes read but not yet converted to UTF-8: an incomplete character, or everything from an invalid one onward.
     unconverted_bytes: Vec<u8>,
-    /// The length of the unconsumed input when the memory limit was last checked, in units of `memory::STEP_BYTES`.
+    /// The length of the unconsumed input when the memory limit was last checked, in units of `memory::MEASUREMENT_STEP_BYTES`.
     checked_memory_steps: usize,
     /// Progress counters, updated with the number of bytes read.
     pub progress: Option<&'a Progress>,

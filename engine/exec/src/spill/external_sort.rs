@@ -74,7 +74,7 @@ impl<T: Sortable> ExternalSort<T> {
     pub fn new(work: &WorkLimits, limit_bytes: usize) -> Self {
         ExternalSort {
             work_limits: work.clone(),
-            limit_bytes: limit_bytes,
+            limit_bytes,
             reservation: work.reserve(),
             items: Vec::new(),
             format: T::Format::default(),

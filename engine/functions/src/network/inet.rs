@@ -129,7 +129,7 @@ impl Inet {
         [self.without_host_bits(), Inet { mask_bits: self.max_bits(), ..broadcast(self) }]
     }
 
-    fn to_text(&self) -> String {
+    fn to_text(self) -> String {
         let mut out = String::new();
         write_address(self, &mut out);
         if self.mask_bits != self.max_bits() {

@@ -48,7 +48,7 @@ fn shortfall_with_reserve(wanted_bytes: usize, parts: usize) -> usize {
     let measure = || {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let number = |field: &str| status_field(&status, field).unwrap_or(0);
-        // Each thread may grow by `STEP_BYTES` before its next measurement.
+        // Each thread may grow by `MEASUREMENT_STEP_BYTES` before its next measurement.
         let growth = wanted_bytes + number("Threads:") * MEASUREMENT_STEP_BYTES;
         let each = limits
             .iter()

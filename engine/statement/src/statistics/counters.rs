@@ -74,7 +74,7 @@ struct Shard {
 
 impl TableActivity {
     /// Converts the counters to the record that is saved in the volume. The field order is part of the on-disk format.
-    fn to_record(&self, key: u64) -> CounterRecord {
+    fn to_record(self, key: u64) -> CounterRecord {
         let TableActivity {
             total_changes,
             dead_rows,

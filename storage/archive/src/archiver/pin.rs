@@ -32,7 +32,7 @@ pub struct LogPin(Arc<AtomicU64>);
 
 impl LogPin {
     /// Starts the pin. Must be called right after the volume is opened, because the read floor never moves back. At
-    /// most `limit_bytes` of records are pinned, in a node log of `log_bytes`.
+    /// most `max_pinned_bytes` of records are pinned, in a node log of `log_bytes`.
     ///
     /// # Errors
     /// When the thread cannot be spawned.

@@ -322,7 +322,9 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
         while pages.len() < MTR_RECORDS {
             pages.insert(PageId::new(random.random_below(200 + record / 60) * 7919 % 2048));
         }
-        let last = model.append_texts(&volume, &Vec::from_iter(pages), || random_bytes(&mut random, RECORD_BYTES as usize));
+        let last = model.append_texts(&volume, &Vec::from_iter(pages), || {
+            random_bytes(&mut random, RECORD_BYTES as usize)
+        });
         volume.wait_durable_blocking(last).expect("durable");
         model.prune_old_versions(last);
     }

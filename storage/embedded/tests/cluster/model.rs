@@ -45,7 +45,12 @@ impl Model {
     }
 
     /// Like `append_text`, but calls `text` for each page.
-    pub fn append_texts(&mut self, volume: &Volume, pages: &[PageId], mut text: impl FnMut() -> Vec<u8>) -> Lsn {
+    pub fn append_texts(
+        &mut self,
+        volume: &Volume,
+        pages: &[PageId],
+        mut text: impl FnMut() -> Vec<u8>,
+    ) -> Lsn {
         let highest = pages.iter().max().expect("a mini-transaction has a page");
         volume.reserve_pages(*highest).expect("the volume grows");
         let mut records: Vec<PendingRecord> = pages.iter().map(|page| self.change(*page, &text())).collect();

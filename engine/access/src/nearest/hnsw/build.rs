@@ -76,7 +76,7 @@ impl<'a> Graph for InMemoryGraph<'a> {
 impl<'a> GraphBuilder<'a> {
     /// Creates a builder that may use as much memory as the index's cache.
     pub fn new(index: &'a VectorIndex, m: usize, ef_construction: usize) -> Self {
-        Self { index, m, ef_construction: ef_construction, nodes: BTreeMap::new(), used_bytes: 0 }
+        Self { index, m, ef_construction, nodes: BTreeMap::new(), used_bytes: 0 }
     }
 
     /// Whether the memory limit is reached. Further rows must be inserted normally, after [`GraphBuilder::finish`].

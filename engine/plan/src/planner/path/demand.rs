@@ -57,7 +57,7 @@ impl LevelPlanner<'_, '_> {
         let takes_expressions = is_union && self.builder.is_enabled(Rewrite::OrderedAppend);
         let takes_all_rows = base.restrictions.is_empty() && self.keeps_scanned_rows();
         let order = self.computable_keys(order, base.range)?.into_iter().take_while(|key| {
-            is_column(&key.expr) || takes_expressions && (takes_all_rows || !can_fail(&key.expr))
+            is_column(&key.expr) || takes_expressions && (takes_all_rows || !key_can_fail(&key.expr))
         });
         Ok(RequestedOutput {
             tuple_fraction,
@@ -88,7 +88,7 @@ impl LevelPlanner<'_, '_> {
             else {
                 break;
             };
-            if inspect::returns_set(&own) || can_fail(&expr) && !self.keeps_scanned_rows() {
+            if inspect::returns_set(&own) || key_can_fail(&expr) && !self.keeps_scanned_rows() {
                 break;
             }
             let key =
@@ -155,7 +155,7 @@ fn is_column(key: &Expr) -> bool {
     matches!(strip_relabel(key), Expr::Var(_))
 }
 
-fn can_fail(key: &Expr) -> bool {
+fn key_can_fail(key: &Expr) -> bool {
     visit::any_node(strip_relabel(key), &mut |node, _| properties::can_fail(node))
 }
 
