@@ -114,10 +114,7 @@ impl Servers {
 #[test]
 fn a_directory_checks_passwords() {
     let servers = Servers::start();
-    let filter = |text: &str| format!("{SEARCH_BIND_OPTIONS} ldapsearchfilter=\"{text}\"");
-    let url = |rest: &str| {
-        format!("{SEARCH_BIND_OPTIONS} ldapurl=\"ldaps://127.0.0.1:{}/{rest}\"", servers.tls_port)
-    };
+    let url = |rest: &str| url_options(&servers, rest);
     for (options, user, password, expected) in [
         (SIMPLE_BIND_OPTIONS, "ann", "sesame", ANN_IDENTITY),
         (SIMPLE_BIND_OPTIONS, "ann", "local", AUTH_FAILED_MESSAGE),
@@ -136,16 +133,16 @@ fn a_directory_checks_passwords() {
         (&format!("{SEARCH_BIND_OPTIONS} ldapbindpasswd=wrong"), "ann", "sesame", AUTH_FAILED_MESSAGE),
         (&format!("{SEARCH_BIND_OPTIONS} ldapsearchattribute=sn"), "ann", "sesame", AUTH_FAILED_MESSAGE),
         (
-            &filter(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"),
+            &filter_options(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"),
             "ann",
             "sesame",
             ANN_IDENTITY,
         ),
-        (&filter("(&(uid=$username)(!(ou:dn:=guests)))"), "twin", "sesame", "ldap:uid=twin,ou=staff"),
+        (&filter_options("(&(uid=$username)(!(ou:dn:=guests)))"), "twin", "sesame", "ldap:uid=twin,ou=staff"),
         (&url("o=shop?cn?sub"), "ann", "sesame", ANN_IDENTITY),
         (&url("o=shop?cn?SUB??x-optional"), "ann", "sesame", ANN_IDENTITY),
         (&url("ou=staff,o=shop?cn?children"), "ann", "sesame", ANN_IDENTITY),
-        (&filter(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", ANN_IDENTITY),
+        (&filter_options(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", ANN_IDENTITY),
         (&url("o=shop?cn?one"), "ann", "sesame", AUTH_FAILED_MESSAGE),
         (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", ANN_IDENTITY),
     ] {
@@ -156,6 +153,23 @@ fn a_directory_checks_passwords() {
     assert!(log.contains("the user is not unique") && !log.contains("sesame"), "{log}");
     assert_contains(&log, "ann+db@shop");
 
+    check_latin1_passwords(&servers);
+    check_console_login(&servers);
+    check_invalid_options(&servers);
+}
+
+/// Returns the options for a search and bind with the given search filter.
+fn filter_options(text: &str) -> String {
+    format!("{SEARCH_BIND_OPTIONS} ldapsearchfilter=\"{text}\"")
+}
+
+/// Returns the options for a search and bind with an LDAPS URL that ends in `rest`.
+fn url_options(servers: &Servers, rest: &str) -> String {
+    format!("{SEARCH_BIND_OPTIONS} ldapurl=\"ldaps://127.0.0.1:{}/{rest}\"", servers.tls_port)
+}
+
+/// Checks that a password that is not UTF-8 reaches the directory unchanged.
+fn check_latin1_passwords(servers: &Servers) {
     // Every user's second password is in Latin-1.
     servers.set_options(SIMPLE_BIND_OPTIONS);
     for (password, answer) in [(&b"s\xe9same\0"[..], b'Z'), (b"s\xe8same\0", b'E'), (b"sesame\0\0", b'E')] {
@@ -169,7 +183,10 @@ fn a_directory_checks_passwords() {
             "{password:?}"
         );
     }
+}
 
+/// Checks that the console rejects empty and wrong passwords, and ends a login when the options change.
+fn check_console_login(servers: &Servers) {
     // Use the console, because psql does not send an empty password.
     let log_in = |password| {
         servers.console_request(
@@ -183,17 +200,20 @@ fn a_directory_checks_passwords() {
     let ticket = log_in("sesame").unwrap();
     let about = || servers.console_request(ticket.as_str().unwrap(), json!({ "ask": "about" }));
     about().unwrap();
-    servers.set_options(&filter("(&(uid=$username)(sn=admin))"));
+    servers.set_options(&filter_options("(&(uid=$username)(sn=admin))"));
     assert_contains(&about().unwrap_err(), "have changed since the login");
+}
 
+/// Checks that `pg_hba_file_rules` reports invalid LDAP options.
+fn check_invalid_options(servers: &Servers) {
     for (options, error) in [
         ("", "requires argument \"ldapbasedn\""),
         ("ldapprefix=a ldapbasedn=b", "cannot mix"),
         ("ldapprefix=a ldapport=x", "invalid LDAP port"),
         ("ldapprefix=a ldaptls=yes", "invalid ldaptls"),
-        (&url("o=shop????!x-critical"), "could not parse LDAP URL"),
+        (&url_options(servers, "o=shop????!x-critical"), "could not parse LDAP URL"),
         ("ldapprefx=a", "unrecognized"),
-        (&filter("(&(uid=$username)"), "invalid LDAP search filter"),
+        (&filter_options("(&(uid=$username)"), "invalid LDAP search filter"),
     ] {
         servers.set_options(options);
         assert_contains(&servers.redoubt.psql("SELECT error FROM pg_hba_file_rules"), error);

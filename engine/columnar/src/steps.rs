@@ -95,18 +95,7 @@ pub(crate) fn compute(
             result.map(Column::Constant)
         }
         Step::Call { function, strict, site, .. } => {
-            let (context, site) =
-                (eval_context.call_context(site), &eval_context.program_metadata.call_sites[site.0 as usize]);
-            if let Some(column) = kernels::call_function(site.proc_oid, operands, rows)? {
-                return Ok(column);
-            }
-            compute_row_by_row(result_layout(site.result_type)?, operands, rows, |values| {
-                if strict && values.iter().any(Datum::is_null) {
-                    Ok(Datum::Null)
-                } else {
-                    function(&context, values)
-                }
-            })
+            compute_call(eval_context, function, strict, site, operands, rows)
         }
         Step::Not { .. } => kernels::apply_operator(
             FastOp::Bool(Comparison::Eq),
@@ -160,6 +149,25 @@ pub(crate) fn compute(
         }
         _ => Err(unsupported_step_error(&format!("{step:?}"))),
     }
+}
+
+/// Computes a function call, with a kernel if the function has one and otherwise row by row.
+fn compute_call(
+    eval_context: &EvalContext,
+    function: ScalarFn,
+    strict: bool,
+    site: CallSiteId,
+    operands: &[Column],
+    rows: usize,
+) -> PgResult<Column> {
+    let (context, site) =
+        (eval_context.call_context(site), &eval_context.program_metadata.call_sites[site.0 as usize]);
+    if let Some(column) = kernels::call_function(site.proc_oid, operands, rows)? {
+        return Ok(column);
+    }
+    compute_row_by_row(result_layout(site.result_type)?, operands, rows, |values| {
+        if strict && values.iter().any(Datum::is_null) { Ok(Datum::Null) } else { function(&context, values) }
+    })
 }
 
 /// Returns the greatest or the least of the values that are not NULL.

@@ -1,5 +1,7 @@
 //! The transaction manager: transaction IDs, commits, snapshots and horizons.
 
+mod xid_assignment;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -9,7 +11,7 @@ use redoubt_buffer::{Lsn, ReservedLimit, Space, TransactionOutcome};
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::active::HeldResource;
-use crate::backend::{Backend, BackendId, Backends};
+use crate::backend::{Backend, Backends};
 use crate::changes::{ChangeLog, NewItem};
 use crate::commit_timestamps::TimestampTracker;
 use crate::exported::ExportedSnapshot;
@@ -21,19 +23,10 @@ use crate::serializable::{ConflictGraph, SerializableTxn};
 use crate::snapshot::{Horizon, Snapshot, SnapshotData};
 use crate::standby_gate::SnapshotGate;
 use crate::status::{CommitExtras, StatusLog, StatusPageMissing};
-use crate::table::{CommitTable, XIDS_PER_CHUNK, XidState};
+use crate::table::{CommitTable, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
 
-/// The number of transaction IDs that one log record reserves. Up to this many are skipped after a crash.
-const XID_RESERVATION_STEP: u64 = 8192;
-/// The number of transaction IDs that are prepared for assignment at once. They share a status page and a chunk of the
-/// in-memory transaction table.
-const XID_ASSIGNMENT_BATCH: u64 = 256;
-const _: () = assert!(
-    crate::status::XIDS_PER_PAGE.is_multiple_of(XID_ASSIGNMENT_BATCH)
-        && XIDS_PER_CHUNK.is_multiple_of(XID_ASSIGNMENT_BATCH)
-);
 /// The maximum number of IDs by which taking one snapshot advances the settled watermark (the ID below which all
 /// transactions have ended), so that no single snapshot does all the work.
 const MAX_WATERMARK_STEPS: usize = 1024;
@@ -411,47 +404,6 @@ impl TxnManager {
 }
 
 impl TxnManagerState {
-    /// Assigns the next transaction ID to a transaction or subtransaction of `backend`.
-    pub(crate) fn assign_xid(&self, backend: BackendId) -> PgResult<Xid> {
-        if self.space.pool().is_replaying() {
-            let message = "cannot assign TransactionIds during recovery";
-            return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
-        }
-        loop {
-            let next = self.next_xid.load(Ordering::Acquire);
-            if next >= self.assignable_xid_limit.load(Ordering::Acquire) {
-                self.extend_assignable_xids()?;
-                continue;
-            }
-            let is_ours = self.commit_table.try_assign(Xid::new(next), backend);
-            // A snapshot that sees the ID as assigned also finds its state in the table. Threads that lose the race do
-            // not wait for the winner.
-            self.next_xid.fetch_max(next + 1, Ordering::AcqRel);
-            if is_ours {
-                return Ok(Xid::new(next));
-            }
-        }
-    }
-
-    #[cold]
-    fn extend_assignable_xids(&self) -> PgResult<()> {
-        let _turn = self.extension_lock.lock();
-        let xid = Xid::new(self.next_xid.load(Ordering::Acquire));
-        if xid.get() >= self.space.reserved_limit(ReservedLimit::Xid) {
-            self.space.raise_reserved_limit(ReservedLimit::Xid, xid.get() + XID_RESERVATION_STEP)?;
-        }
-        self.status_log.ensure_page(&self.space, xid)?;
-        let settled = Xid::new(self.settled_watermark.load(Ordering::Acquire));
-        let for_readers =
-            self.replica_journal.get().map_or(settled, |journal| journal.replica_horizon.lock().1);
-        self.commit_table.ensure_chunk_for_xid(xid, settled.min(for_readers));
-        let end = (xid.get() + 1)
-            .next_multiple_of(XID_ASSIGNMENT_BATCH)
-            .min(self.space.reserved_limit(ReservedLimit::Xid));
-        self.assignable_xid_limit.store(end, Ordering::Release);
-        Ok(())
-    }
-
     /// Commits `xids` (sorted) by writing their status bits in one record. Updates the transaction table and calls
     /// `on_append` before the commit can become durable.
     pub(crate) fn commit(

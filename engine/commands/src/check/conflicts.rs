@@ -2,7 +2,8 @@
 
 use super::{FaultyRows, Finding, VisibleRows, repair};
 use crate::ddl::index_builds::build_entry::BuildEntry;
-use crate::ddl::index_builds::index_build::{DuplicateDetector, IndexKeyBuilder};
+use crate::ddl::index_builds::index_build::DuplicateDetector;
+use crate::ddl::index_builds::key_builder::IndexKeyBuilder;
 use crate::maintenance::maintenance_memory_bytes;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_error::PgResult;

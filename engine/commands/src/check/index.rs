@@ -4,7 +4,7 @@
 use super::entries::{SortedEntries, open_verified_btree};
 use super::{FaultyRows, Finding, REASON_DROPPED, REASON_NOT_VALID, VisibleRows, conflicts, repair};
 use crate::ddl::index_builds::build_entry::BuildEntry;
-use crate::ddl::index_builds::index_build::IndexKeyBuilder;
+use crate::ddl::index_builds::key_builder::IndexKeyBuilder;
 use redoubt_access::value::ValueReader;
 use redoubt_access::{Brin, LongKey, Tid, TupleRef, is_coarser_gist_key, split_gin_keys};
 use redoubt_buffer::RelNode;

@@ -380,20 +380,7 @@ impl<'a> CopyRows<'a> {
                 Ok(Some(number))
             }
             FormatReader::Binary { rows, bytes } => {
-                *error_location = CopyErrorLocation::Line(rows.row_number + 1);
-                if !rows.advance(columns.len())? {
-                    return Ok(None);
-                }
-                for (at, column) in columns.iter().enumerate() {
-                    *error_location = CopyErrorLocation::Column(at);
-                    let attribute = &column.attribute;
-                    params.push(match rows.read_field(bytes)? {
-                        false => io::null_input(attribute.type_oid, env)?,
-                        true => io::recv(attribute.type_oid, attribute.typmod, bytes, env)?,
-                    });
-                }
-                *error_location = CopyErrorLocation::CurrentLine;
-                Ok(Some(rows.row_number))
+                read_binary_row(rows, bytes, columns, env, error_location, params)
             }
         }
     }
@@ -417,6 +404,32 @@ impl<'a> CopyRows<'a> {
             FormatReader::Lines { .. } => Ok(()),
         }
     }
+}
+
+/// Reads a row in binary format and appends its values to `params`. Returns the row's number, or `None` at the end of
+/// the input. `bytes` is a buffer for one field.
+fn read_binary_row(
+    rows: &mut BinaryRowReader<'_>,
+    bytes: &mut Vec<u8>,
+    columns: &[CopyInputColumn],
+    env: &dyn Env,
+    error_location: &mut CopyErrorLocation,
+    params: &mut Vec<Datum>,
+) -> PgResult<Option<u64>> {
+    *error_location = CopyErrorLocation::Line(rows.row_number + 1);
+    if !rows.advance(columns.len())? {
+        return Ok(None);
+    }
+    for (at, column) in columns.iter().enumerate() {
+        *error_location = CopyErrorLocation::Column(at);
+        let attribute = &column.attribute;
+        params.push(match rows.read_field(bytes)? {
+            false => io::null_input(attribute.type_oid, env)?,
+            true => io::recv(attribute.type_oid, attribute.typmod, bytes, env)?,
+        });
+    }
+    *error_location = CopyErrorLocation::CurrentLine;
+    Ok(Some(rows.row_number))
 }
 
 impl RowSource for CopyRows<'_> {

@@ -161,16 +161,7 @@ impl RawCopyOptions {
         let format = self.format.unwrap_or(CopyFormat::Text);
         let csv = format == CopyFormat::Csv;
         if format == CopyFormat::Binary {
-            for (said, name) in [
-                (&self.delimiter, "DELIMITER"),
-                (&self.null_marker, "NULL"),
-                (&self.default_marker, "DEFAULT"),
-            ] {
-                if said.is_some() {
-                    let message = format!("cannot specify {name} in BINARY mode");
-                    return Err(PgError::new(code::SYNTAX_ERROR, message));
-                }
-            }
+            self.check_no_text_options()?;
         }
         let delimiter = self.delimiter.clone().unwrap_or_else(|| if csv { "," } else { "\t" }.into());
         let null_marker = self.null_marker.clone().unwrap_or_else(|| if csv { "" } else { "\\N" }.into());
@@ -238,6 +229,19 @@ impl RawCopyOptions {
             default_marker: self.default_marker,
             on_error,
         })
+    }
+
+    /// Rejects DELIMITER, NULL and DEFAULT, which the binary format does not have.
+    fn check_no_text_options(&self) -> PgResult<()> {
+        for (said, name) in
+            [(&self.delimiter, "DELIMITER"), (&self.null_marker, "NULL"), (&self.default_marker, "DEFAULT")]
+        {
+            if said.is_some() {
+                let message = format!("cannot specify {name} in BINARY mode");
+                return Err(PgError::new(code::SYNTAX_ERROR, message));
+            }
+        }
+        Ok(())
     }
 
     fn check_force_options(&self, csv: bool, is_from: bool) -> PgResult<()> {

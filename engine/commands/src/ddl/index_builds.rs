@@ -5,5 +5,6 @@ pub(crate) mod index_build;
 pub(crate) mod index_gaps;
 pub(crate) mod index_nearest;
 pub(crate) mod index_postings;
+pub(crate) mod key_builder;
 pub(crate) mod progress;
 pub mod summarize;

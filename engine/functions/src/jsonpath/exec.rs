@@ -3,11 +3,14 @@
 //! In lax mode, arrays are unwrapped where a single item is expected, single items count as one-element arrays, and
 //! structural errors yield no results. Predicates turn errors into *unknown*.
 
+mod arithmetic;
+mod methods;
+
 use crate::jsonpath::datetime::DateTime;
 use crate::jsonpath::item::Item;
 use crate::jsonpath::{BinaryOp, JsonPath, Method, Step, StepChain, UnaryOp};
 use crate::numeric::Numeric;
-use crate::{CallContext, Datum, Jsonb};
+use crate::{CallContext, Jsonb};
 use redoubt_error::{PgError, SqlState, code};
 
 /// An error during evaluation.
@@ -471,139 +474,6 @@ impl<'a> Evaluation<'a, '_> {
         }
         Ok(unwrapped)
     }
-
-    fn eval_arithmetic(
-        &mut self,
-        operator: BinaryOp,
-        left: &StepChain,
-        right: &StepChain,
-        item: &Item<'a>,
-    ) -> PathResult<Numeric> {
-        let left = self.eval_operand(left, item, true)?;
-        let right = self.eval_operand(right, item, true)?;
-        let single = |values: &[Item<'a>], side: &str| match values {
-            [value] => match value.value() {
-                Jsonb::Number(number) => Ok(number.clone()),
-                _ => non_numeric_operand_error(operator, side),
-            },
-            _ => non_numeric_operand_error(operator, side),
-        };
-        let (left, right) = (single(&left, "left")?, single(&right, "right")?);
-        let result = match operator {
-            BinaryOp::Add => left.plus(&right),
-            BinaryOp::Sub => left.minus(&right),
-            BinaryOp::Mul => left.times(&right),
-            BinaryOp::Div => left.divide(&right),
-            _ => left.remainder(&right),
-        };
-        result.map_err(PathError::suppressible_unless_transient)
-    }
-
-    fn execute_unary_sign(
-        &mut self,
-        operator: UnaryOp,
-        operand: &StepChain,
-        steps: &[Step],
-        item: &Item<'a>,
-        mut found: ResultSink<'_, 'a>,
-    ) -> PathResult<bool> {
-        let values = self.eval_operand(operand, item, true)?;
-        let only_existence = found.is_none() && steps.len() == 1;
-        let mut any = false;
-        for value in values {
-            let number = match value.value() {
-                Jsonb::Number(number) => number.clone(),
-                _ if only_existence => continue,
-                _ => {
-                    let sign = if operator == UnaryOp::Minus { '-' } else { '+' };
-                    let message = format!("operand of unary jsonpath operator {sign} is not a numeric value");
-                    return suppressible_error(code::SQL_JSON_NUMBER_NOT_FOUND, message);
-                }
-            };
-            let number = if operator == UnaryOp::Minus { number.negated() } else { number };
-            if self.execute_next(
-                steps,
-                Item::from_computed_value(Jsonb::Number(number)),
-                found.as_deref_mut(),
-            )? {
-                any = true;
-                if found.is_none() {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(any)
-    }
-
-    fn execute_method(
-        &mut self,
-        method: Method,
-        steps: &[Step],
-        item: &Item<'a>,
-        found: ResultSink<'_, 'a>,
-    ) -> PathResult<bool> {
-        let made = match method {
-            Method::Type => Jsonb::String(item.type_name().into()),
-            Method::Size => match item.array_len() {
-                Some(len) => Jsonb::Number(Numeric::from(len as i64)),
-                None if self.lax => Jsonb::Number(Numeric::one()),
-                None => {
-                    return self.structural_error(
-                        code::SQL_JSON_ARRAY_NOT_FOUND,
-                        "jsonpath item method .size() can only be applied to an array",
-                    );
-                }
-            },
-            Method::KeyValue => return self.execute_keyvalue(steps, item, found),
-            Method::Abs | Method::Floor | Method::Ceiling => {
-                let Jsonb::Number(number) = item.value() else {
-                    let name = method.name();
-                    let message =
-                        format!("jsonpath item method .{name}() can only be applied to a numeric value");
-                    return suppressible_error(code::NON_NUMERIC_SQL_JSON_ITEM, message);
-                };
-                let function = match method {
-                    Method::Abs => "numeric_abs",
-                    Method::Floor => "numeric_floor",
-                    _ => "numeric_ceil",
-                };
-                Jsonb::Number(
-                    self.call_builtin(function, &[Datum::numeric(number.clone())])?.as_numeric()?.clone(),
-                )
-            }
-        };
-        self.execute_next(steps, Item::from_computed_value(made), found)
-    }
-
-    fn execute_keyvalue(
-        &mut self,
-        steps: &[Step],
-        item: &Item<'a>,
-        mut found: ResultSink<'_, 'a>,
-    ) -> PathResult<bool> {
-        let Jsonb::Object(members) = item.value() else {
-            return suppressible_error(
-                code::SQL_JSON_OBJECT_NOT_FOUND,
-                "jsonpath item method .keyvalue() can only be applied to an object",
-            );
-        };
-        let id = Jsonb::Number(Numeric::from(item.object_id()));
-        let mut any = false;
-        for (key, value) in members {
-            let pair = Jsonb::object(vec![
-                ("key".into(), Jsonb::String(key.clone())),
-                ("value".into(), value.clone()),
-                ("id".into(), id.clone()),
-            ])?;
-            let base = self.next_object_id;
-            self.next_object_id += 1;
-            any = self.execute_next(steps, Item::from_new_base_object(pair, base), found.as_deref_mut())?;
-            if any && found.is_none() {
-                break;
-            }
-        }
-        Ok(any)
-    }
 }
 
 /// The range of depths that `.**` and the other wildcards visit.
@@ -621,10 +491,4 @@ fn invalid_subscript_error<T>() -> PathResult<T> {
         code::INVALID_SQL_JSON_SUBSCRIPT,
         "jsonpath array subscript is not a single numeric value",
     )
-}
-
-fn non_numeric_operand_error<T>(operator: BinaryOp, side: &str) -> PathResult<T> {
-    let operator = operator.text();
-    let message = format!("{side} operand of jsonpath operator {operator} is not a single numeric value");
-    suppressible_error(code::SINGLETON_SQL_JSON_ITEM_REQUIRED, message)
 }

@@ -8,28 +8,24 @@ use super::build_entry::BuildEntry;
 use super::index_gaps::insert_missing_entries;
 use super::index_nearest::fill_vector_index;
 use super::index_postings::PostingListBuilder;
+use super::key_builder::IndexKeyBuilder;
 use super::progress::{IndexBuildCommand, PHASE_BUILDING, report_row_scanned, start_build_progress};
 use crate::maintenance::{maintenance_memory_bytes, maintenance_workers};
 use redoubt_access::{
     BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, RowVersionScan,
-    Tid, TupleRef, VectorIndex, deform, gist_curve_position,
+    Tid, TupleRef, VectorIndex, gist_curve_position,
 };
-use redoubt_analyze::query::Expr;
-use redoubt_analyze::{properties, visit};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{
-    ExecContext, ExternalSort, OpenTable, Relations, RowEvaluator, encode_key, encode_payload,
-    find_conflicting_row,
-};
-use redoubt_functions::{Datum, Oid, TupleDesc, io};
+use redoubt_exec::{ExecContext, ExternalSort, OpenTable, Relations, find_conflicting_row};
+use redoubt_functions::Oid;
+use redoubt_functions::brin::BrinLayout;
 use redoubt_plan::metadata::{IndexForm, IndexInfo, PlannerContext, PlannerSettings};
-use redoubt_plan::{CatalogReader, PlanCatalog, compile_row_program};
+use redoubt_plan::{CatalogReader, PlanCatalog};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::progress::ProgressParam;
-use redoubt_version::Leniency;
 use std::sync::Arc;
 
 /// The default fill factor of GiST leaf pages, in percent, as in PostgreSQL.
@@ -306,14 +302,7 @@ fn collect_keys(
     let (mut seen, progress) = (0_u64, &tx.session_info.backend.progress);
     // For a BRIN index: the summary of the block range being read.
     let mut range: Option<BuildEntry> = None;
-    let mut postings = match &maker.index.form {
-        IndexForm::Gin(classes) => Some(PostingListBuilder::new(
-            classes.clone(),
-            maintenance_workers(tx),
-            maintenance_memory_bytes(tx),
-        )),
-        _ => None,
-    };
+    let mut postings = posting_list_builder(tx, &maker.index);
     let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(row) = rows.next_row()? {
         if seen == 0 {
@@ -348,15 +337,7 @@ fn collect_keys(
         let Some(has_null) = made else { continue };
         match &maker.index.form {
             IndexForm::Brin(layout) => {
-                let pages = layout.pages_per_range;
-                match range.take() {
-                    Some(same) if same.tid.block / pages == row.root.block / pages => {
-                        newest = layout.merge_summaries(same.payload(), &newest, false)?
-                    }
-                    Some(ended) => keys.push(ended, &mut BuildEntry::try_compare)?,
-                    None => {}
-                }
-                range = Some(BuildEntry::new(&[], &newest, row.root, (true, false)));
+                add_to_brin_range(layout, &mut range, row.root, &mut newest, keys)?;
             }
             _ => {
                 progress.add(ProgressParam::INDEX_TUPLES_TOTAL, 1);
@@ -375,6 +356,39 @@ fn collect_keys(
     progress.add(ProgressParam::INDEX_TUPLES_TOTAL, postings.map_or(Ok(0), |mut rest| rest.flush(keys))?);
     range.map(|last| keys.push(last, &mut BuildEntry::try_compare)).transpose()?;
     Ok(counted)
+}
+
+/// Returns a builder for the posting lists of a GIN index, or `None` for any other index.
+fn posting_list_builder(tx: Transaction<'_>, index: &IndexInfo) -> Option<PostingListBuilder> {
+    match &index.form {
+        IndexForm::Gin(classes) => Some(PostingListBuilder::new(
+            classes.clone(),
+            maintenance_workers(tx),
+            maintenance_memory_bytes(tx),
+        )),
+        _ => None,
+    }
+}
+
+/// Merges the summary of the row at `tid` into `range`, the summary of the block range being read. If the row starts
+/// a new range, the finished one is added to `keys`.
+fn add_to_brin_range(
+    layout: &BrinLayout,
+    range: &mut Option<BuildEntry>,
+    tid: Tid,
+    summary: &mut Vec<u8>,
+    keys: &mut ExternalSort<BuildEntry>,
+) -> PgResult<()> {
+    let pages = layout.pages_per_range;
+    match range.take() {
+        Some(same) if same.tid.block / pages == tid.block / pages => {
+            *summary = layout.merge_summaries(same.payload(), summary, false)?
+        }
+        Some(ended) => keys.push(ended, &mut BuildEntry::try_compare)?,
+        None => {}
+    }
+    *range = Some(BuildEntry::new(&[], summary, tid, (true, false)));
+    Ok(())
 }
 
 /// Which entries an index build has to add.
@@ -398,144 +412,6 @@ struct BuildScanStats {
 
 pub(crate) fn as_tuple(bytes: &[u8]) -> PgResult<TupleRef<'_>> {
     TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))
-}
-
-/// Computes an index's keys from table rows.
-pub(crate) struct IndexKeyBuilder {
-    table: Oid,
-    index: Arc<IndexInfo>,
-    desc: TupleDesc,
-    /// The number of leading table columns to deform; the later ones are not needed.
-    deformed_column_count: usize,
-    predicate: Option<RowEvaluator>,
-    /// Evaluates the expression columns. It is separate from the predicate because it may fail for rows that the
-    /// predicate excludes.
-    evaluator: Option<RowEvaluator>,
-    row: Vec<Datum>,
-}
-
-impl IndexKeyBuilder {
-    pub(crate) fn new(
-        index: Arc<IndexInfo>,
-        table: &Relation,
-        planner: &PlannerContext<'_>,
-    ) -> PgResult<IndexKeyBuilder> {
-        let exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
-        let [evaluator, predicate] = [&exprs[..], index.predicate.as_slice()].map(|exprs| {
-            (!exprs.is_empty())
-                .then(|| compile_row_program(exprs, &table.desc, planner).map(RowEvaluator::new))
-        });
-        let (evaluator, predicate) = (evaluator.transpose()?, predicate.transpose()?);
-        let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
-        let deformed_column_count =
-            if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
-        let desc = table.desc.clone();
-        Ok(IndexKeyBuilder {
-            table: table.oid,
-            index,
-            desc,
-            deformed_column_count,
-            predicate,
-            evaluator,
-            row: Vec::new(),
-        })
-    }
-
-    /// Under `redoubt.strict`, evaluates a predicate that references no column once, before the first row. If it is
-    /// true, it is not evaluated again.
-    fn evaluate_constant_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
-        if let Some(predicate) = &self.index.predicate
-            && scope.tx.rejects_leniency(Leniency::FailingConstantPredicate)
-            && properties::is_immutable(predicate)
-            && !visit::any_node(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
-            && matches!(crate::ddl::tables::rewrite::evaluate_constant(scope, predicate)?, Datum::Bool(true))
-        {
-            self.predicate = None;
-        }
-        Ok(())
-    }
-
-    /// Encodes a row's key into `out` and returns whether any key column is NULL. Returns `None` if the index excludes
-    /// the row.
-    pub(crate) fn encode_key(
-        &mut self,
-        ctx: &ExecContext<'_>,
-        tuple: TupleRef<'_>,
-        out: &mut Vec<u8>,
-    ) -> PgResult<Option<bool>> {
-        out.clear();
-        if !self.load_row(ctx, tuple)? {
-            return Ok(None);
-        }
-        let IndexKeyBuilder { index, evaluator, row, .. } = self;
-        encode_key(index, ctx.env, column_values(index, evaluator.as_ref(), row), out)
-    }
-
-    /// Encodes the payload stored with the most recently computed key.
-    pub(crate) fn encode_payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
-        let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
-        encode_payload(&self.index, values, key, out)
-    }
-
-    /// Deforms a row and evaluates the index's expressions. Returns false if the predicate excludes the row.
-    fn load_row(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
-        self.row.clear();
-        deform(tuple, &self.desc, self.deformed_column_count, &mut self.row)?;
-        if let Some(predicate) = &mut self.predicate {
-            predicate.evaluate(ctx, &self.row)?;
-            if !matches!(predicate.output(0), Datum::Bool(true)) {
-                return Ok(false);
-            }
-        }
-        let Some(evaluator) = &mut self.evaluator else { return Ok(true) };
-        evaluator.evaluate(ctx, &self.row).map(|_| true)
-    }
-
-    /// Returns the values of the index's columns for a row, or `None` if the index excludes it.
-    pub(crate) fn values(
-        &mut self,
-        ctx: &ExecContext<'_>,
-        tuple: TupleRef<'_>,
-    ) -> PgResult<Option<Vec<Datum>>> {
-        if !self.load_row(ctx, tuple)? {
-            return Ok(None);
-        }
-        Ok(Some(column_values(&self.index, self.evaluator.as_ref(), &self.row).cloned().collect()))
-    }
-
-    /// Formats a row's key as `(a, b)=(1, 2)`.
-    fn format_key(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
-        self.load_row(ctx, tuple)?;
-        let IndexKeyBuilder { index, evaluator, row, desc, .. } = self;
-        let (mut names, mut texts) = (Vec::new(), Vec::new());
-        let columns = index.columns[..index.key_column_count].iter();
-        for (column, value) in columns.zip(column_values(index, evaluator.as_ref(), row)) {
-            names.push(match &column.expr_text {
-                Some(text) => text.to_string(),
-                None => redoubt_catalog::names::quote_identifier(&desc.attrs[column.attno as usize - 1].name),
-            });
-            texts.push(match value {
-                Datum::Null => "null".to_string(),
-                value => io::output_string(value, redoubt_exec::value_type(column, desc), ctx.env)?,
-            });
-        }
-        Ok(format!("({})=({})", names.join(", "), texts.join(", ")))
-    }
-}
-
-fn column_values<'v>(
-    index: &'v IndexInfo,
-    evaluator: Option<&'v RowEvaluator>,
-    row: &'v [Datum],
-) -> impl Iterator<Item = &'v Datum> {
-    let mut expressions = 0..;
-    index.columns.iter().map(move |column| match &column.expr {
-        None => &row[column.attno as usize - 1],
-        Some(_) => {
-            let at = expressions.next().expect("the range has no end");
-            evaluator.expect("an index over expressions computes them").output(at)
-        }
-    })
 }
 
 /// Checks that no two live rows violate the exclusion constraint. All rows must already be in the index.

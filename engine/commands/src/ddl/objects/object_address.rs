@@ -82,10 +82,9 @@ pub fn object_address(
     names: &[&str],
     args: &[&str],
 ) -> PgResult<ObjectAddress> {
-    let catalog = scope.catalog();
-    let (class, oid, what) = match kind {
+    match kind {
         "operator of access method" | "function of access method" => {
-            return resolve_opfamily_member(scope, &kind[..8], names, args);
+            resolve_opfamily_member(scope, &kind[..8], names, args)
         }
         "default value" => {
             let column = resolve_named_object(scope, ObjectType::Column, names, args)?;
@@ -93,70 +92,79 @@ pub fn object_address(
                 .relation(column.object)?
                 .column_default(column.sub_id as i16)
                 .map(|default| default.oid);
-            (class::ATTRDEF, oid, format!("default value for column \"{}\"", names.join(".")))
+            require_found(class::ATTRDEF, oid, &format!("default value for column \"{}\"", names.join(".")))
         }
-        "user mapping" => {
-            let ([user], [server]) = (expect_length(names, "name")?, expect_length(args, "argument")?);
-            let role =
-                if user == "public" { Some(0) } else { catalog.role_by_name(user)?.map(|role| role.oid) };
-            let mut found = Vec::<PgUserMapping>::new();
-            if let Some(role) = role {
-                let key = [role, find_row_by_name::<PgForeignServer>(scope, &synthetic_ident(server))?.oid]
-                    .map(Datum::Oid);
-                found = catalog.probe(index::USER_MAPPING_USER, &key)?;
-            }
-            (
-                class::USER_MAPPING,
-                found.pop().map(|row| row.oid),
-                format!("user mapping for user \"{user}\" on server \"{server}\""),
-            )
-        }
-        "default acl" => {
-            let ([objects], user) = (expect_length(args, "argument")?, expect_min_length(names, 1)?[0]);
-            let letter = objects.chars().next().unwrap_or(' ');
-            if !Behavior::LargeObjectDefaultPrivileges.choose("rSfTnL", "rSfTn").contains(letter) {
-                return Err(invalid_parameter_error(format!(
-                    "unrecognized default ACL object type \"{letter}\""
-                )));
-            }
-            let key = (
-                find_row_by_name::<PgAuthid>(scope, &synthetic_ident(user))?.oid,
-                names.get(1).map_or(Ok(0), |name| scope.require_schema_by_name(name))?,
-                letter,
-            );
-            let found = catalog
-                .scan::<PgDefaultAcl>()?
-                .into_iter()
-                .find(|row| (row.defaclrole, row.defaclnamespace, row.defaclobjtype) == key);
-            (class::DEFAULT_ACL, found.map(|row| row.oid), format!("default ACL for user \"{user}\""))
-        }
+        "user mapping" => resolve_user_mapping(scope, names, args),
+        "default acl" => resolve_default_acl(scope, names, args),
         "publication relation" | "publication namespace" => {
-            if kind == "publication namespace" {
-                expect_length::<1>(names, "name")?;
-            }
-            let ([name], names) = (expect_length(args, "argument")?, expect_min_length(names, 1)?);
-            let publication =
-                || find_row_by_name::<PgPublication>(scope, &synthetic_ident(name)).map(|row| row.oid);
-            let what = format!("{kind} \"{}\" in publication \"{name}\"", names.join("."));
-            if kind == "publication relation" {
-                let table = scope.require_relation_by_name(&object_name(names))?.oid;
-                (
-                    class::PUBLICATION_REL,
-                    catalog.publication_rel_row(publication()?, table)?.map(|row| row.oid),
-                    what,
-                )
-            } else {
-                let schema = scope.require_schema_by_name(names[0])?;
-                (
-                    class::PUBLICATION_NAMESPACE,
-                    catalog.publication_namespace_row(publication()?, schema)?.map(|row| row.oid),
-                    what,
-                )
-            }
+            resolve_publication_member(scope, kind, names, args)
         }
-        _ => return resolve_named_object(scope, parse_object_type(kind)?, names, args),
-    };
-    require_found(class, oid, &what)
+        _ => resolve_named_object(scope, parse_object_type(kind)?, names, args),
+    }
+}
+
+/// Finds the mapping of the user in `names` for the server in `args`.
+fn resolve_user_mapping(
+    scope: &StatementScope<'_>,
+    names: &[&str],
+    args: &[&str],
+) -> PgResult<ObjectAddress> {
+    let catalog = scope.catalog();
+    let ([user], [server]) = (expect_length(names, "name")?, expect_length(args, "argument")?);
+    let role = if user == "public" { Some(0) } else { catalog.role_by_name(user)?.map(|role| role.oid) };
+    let mut found = Vec::<PgUserMapping>::new();
+    if let Some(role) = role {
+        let key =
+            [role, find_row_by_name::<PgForeignServer>(scope, &synthetic_ident(server))?.oid].map(Datum::Oid);
+        found = catalog.probe(index::USER_MAPPING_USER, &key)?;
+    }
+    let what = format!("user mapping for user \"{user}\" on server \"{server}\"");
+    require_found(class::USER_MAPPING, found.pop().map(|row| row.oid), &what)
+}
+
+/// Finds the default privileges of the user and optional schema in `names` for the object type in `args`.
+fn resolve_default_acl(scope: &StatementScope<'_>, names: &[&str], args: &[&str]) -> PgResult<ObjectAddress> {
+    let catalog = scope.catalog();
+    let ([objects], user) = (expect_length(args, "argument")?, expect_min_length(names, 1)?[0]);
+    let letter = objects.chars().next().unwrap_or(' ');
+    if !Behavior::LargeObjectDefaultPrivileges.choose("rSfTnL", "rSfTn").contains(letter) {
+        return Err(invalid_parameter_error(format!("unrecognized default ACL object type \"{letter}\"")));
+    }
+    let key = (
+        find_row_by_name::<PgAuthid>(scope, &synthetic_ident(user))?.oid,
+        names.get(1).map_or(Ok(0), |name| scope.require_schema_by_name(name))?,
+        letter,
+    );
+    let found = catalog
+        .scan::<PgDefaultAcl>()?
+        .into_iter()
+        .find(|row| (row.defaclrole, row.defaclnamespace, row.defaclobjtype) == key);
+    require_found(class::DEFAULT_ACL, found.map(|row| row.oid), &format!("default ACL for user \"{user}\""))
+}
+
+/// Finds the entry for the relation or schema in `names` in the publication in `args`.
+fn resolve_publication_member(
+    scope: &StatementScope<'_>,
+    kind: &str,
+    names: &[&str],
+    args: &[&str],
+) -> PgResult<ObjectAddress> {
+    let catalog = scope.catalog();
+    if kind == "publication namespace" {
+        expect_length::<1>(names, "name")?;
+    }
+    let ([name], names) = (expect_length(args, "argument")?, expect_min_length(names, 1)?);
+    let publication = || find_row_by_name::<PgPublication>(scope, &synthetic_ident(name)).map(|row| row.oid);
+    let what = format!("{kind} \"{}\" in publication \"{name}\"", names.join("."));
+    if kind == "publication relation" {
+        let table = scope.require_relation_by_name(&object_name(names))?.oid;
+        let row = catalog.publication_rel_row(publication()?, table)?;
+        require_found(class::PUBLICATION_REL, row.map(|row| row.oid), &what)
+    } else {
+        let schema = scope.require_schema_by_name(names[0])?;
+        let row = catalog.publication_namespace_row(publication()?, schema)?;
+        require_found(class::PUBLICATION_NAMESPACE, row.map(|row| row.oid), &what)
+    }
 }
 
 fn resolve_named_object(

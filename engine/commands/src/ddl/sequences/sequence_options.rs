@@ -52,23 +52,10 @@ pub(crate) fn apply_sequence_options(
         Some((parameters, row)) => (parameters.clone(), row),
         None => (default_parameters(), SequenceRow::starting_at(1)),
     };
-    let (mut reset_max, mut reset_min) = (false, false);
-    if let Some(type_oid) = raw.type_oid {
-        let Some(bounds) = type_bounds(type_oid) else {
-            return Err(invalid_parameter_error(if for_identity {
-                "identity column type must be smallint, integer, or bigint".into()
-            } else {
-                "sequence type must be smallint, integer, or bigint".into()
-            }));
-        };
-        if !is_new {
-            // Limits that were the old type's minimum or maximum become the new type's.
-            let old = self::type_bounds(of.seqtypid).unwrap_or(bounds);
-            reset_max = of.seqmax == old.1;
-            reset_min = of.seqmin == old.0;
-        }
-        of.seqtypid = type_oid;
-    }
+    let (reset_min, reset_max) = match raw.type_oid {
+        Some(type_oid) => set_type(&mut of, type_oid, is_new, for_identity)?,
+        None => (false, false),
+    };
     let (type_min, type_max) = type_bounds(of.seqtypid).expect("a sequence's type is an integer's");
     if let Some(text) = raw.increment {
         of.seqincrement = parse_bigint(text)?;
@@ -121,6 +108,21 @@ pub(crate) fn apply_sequence_options(
     let only_owner = options.iter().all(|option| matches!(option.kind, Kind::OwnedBy(_)));
     let row = (is_new || !only_owner).then_some(row);
     Ok(SequenceDefinition { parameters: of, row, owned_by: raw.owned_by.cloned() })
+}
+
+/// Sets a sequence's type. Returns whether its minimum and its maximum must be reset: in an existing sequence, limits
+/// that were the old type's minimum or maximum become the new type's.
+fn set_type(of: &mut PgSequence, type_oid: Oid, is_new: bool, for_identity: bool) -> PgResult<(bool, bool)> {
+    let Some(bounds) = type_bounds(type_oid) else {
+        return Err(invalid_parameter_error(if for_identity {
+            "identity column type must be smallint, integer, or bigint".into()
+        } else {
+            "sequence type must be smallint, integer, or bigint".into()
+        }));
+    };
+    let (old_min, old_max) = type_bounds(of.seqtypid).unwrap_or(bounds);
+    of.seqtypid = type_oid;
+    Ok((!is_new && of.seqmin == old_min, !is_new && of.seqmax == old_max))
 }
 
 fn default_parameters() -> PgSequence {

@@ -17,10 +17,10 @@ use crate::ddl::partitions::partition::{
 };
 use crate::ddl::partitions::partition_key::set_partition_key;
 use crate::ddl::relation_creation_target;
-use redoubt_catalog::ddl::{Ddl, NewRelation};
+use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{CreateTable, OnCommit, TableElement};
+use redoubt_sql::tree::{ColumnDef, CreateTable, OnCommit, TableElement};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
@@ -57,20 +57,8 @@ pub(crate) fn create_table_of_kind(
         None => None,
     };
     let (mut constraints, mut after) = (CollectedConstraints::default(), PendingLikeObjects::default());
-    let mut columns = Vec::with_capacity(create.elements.len());
-    let mut column_options = Vec::new();
-    for element in &create.elements {
-        match element {
-            TableElement::Column(column) if column.type_name.is_none() => column_options.push(column),
-            TableElement::Column(column) => {
-                columns.push(new_column(&scope, column, columns.len(), &place.name, &mut constraints)?);
-            }
-            TableElement::Constraint(constraint) => constraints.add_table_constraint(constraint)?,
-            TableElement::Like(like) => {
-                expand_like_clause(tx, like, kind, &mut columns, &mut constraints, &mut after)?;
-            }
-        }
-    }
+    let (mut columns, column_options) =
+        collect_elements(tx, &scope, create, &place.name, kind, &mut constraints, &mut after)?;
     let parents = lock_parents(tx, &create.inherits, place.persistence)?;
     if !parents.is_empty() {
         columns = merge_parents(tx, &parents, columns, &mut constraints)?;
@@ -112,6 +100,34 @@ pub(crate) fn create_table_of_kind(
     add_serials(tx, table, &constraints.serials, &sequences)?;
     add_defaults_and_constraints(tx, table, &place.name, constraints, &after)?;
     add_pending_like_objects(tx, table, after)
+}
+
+/// Collects the columns, constraints and LIKE clauses that the statement lists. Returns the new columns, and the
+/// entries without a type, which give options for the columns of a partition or typed table.
+fn collect_elements<'c>(
+    tx: Transaction<'_>,
+    scope: &StatementScope<'_>,
+    create: &'c CreateTable,
+    table_name: &str,
+    kind: char,
+    constraints: &mut CollectedConstraints,
+    after: &mut PendingLikeObjects,
+) -> PgResult<(Vec<NewColumn>, Vec<&'c ColumnDef>)> {
+    let mut columns = Vec::with_capacity(create.elements.len());
+    let mut column_options = Vec::new();
+    for element in &create.elements {
+        match element {
+            TableElement::Column(column) if column.type_name.is_none() => column_options.push(column),
+            TableElement::Column(column) => {
+                columns.push(new_column(scope, column, columns.len(), table_name, constraints)?);
+            }
+            TableElement::Constraint(constraint) => constraints.add_table_constraint(constraint)?,
+            TableElement::Like(like) => {
+                expand_like_clause(tx, like, kind, &mut columns, constraints, after)?;
+            }
+        }
+    }
+    Ok((columns, column_options))
 }
 
 fn check_definition(create: &CreateTable, persistence: char) -> PgResult<()> {

@@ -52,31 +52,10 @@ impl ModifyTableState {
                 return Ok(false);
             }
             if node.root_write_info.is_some() && !x.belongs_to_partition(node)? {
-                match self.lock_for_triggers(x, node, target, tid, TriggerEvent::Delete)? {
-                    None => {}
+                match self.delete_moving_row(x, node, target, tid)? {
+                    None => return Ok(true),
                     Some(FailureAction::Skip) => return Ok(false),
-                    Some(FailureAction::Retry(newer)) => {
-                        tid = newer;
-                        continue;
-                    }
-                }
-                if !x.fire_before_row(node, TriggerEvent::Delete, tid)? {
-                    return Ok(false);
-                }
-                let heap = &target.table.table.heap;
-                let mut queue =
-                    RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
-                let result = heap.delete_for_partition_move(&mut queue, LockWait::Block)?;
-                if result == TmResult::Ok {
-                    check_crosscheck_snapshot(x, heap, tid)?;
-                    x.count_changes(heap, ChangeCounts::for_deletes(1));
-                    x.is_moving_row = true;
-                    record_row_change(x, node, RowChangeKind::MovedAway(tid))?;
-                    return Ok(true);
-                }
-                match self.handle_failure(x, node, heap, queue, result)? {
-                    FailureAction::Skip => return Ok(false),
-                    FailureAction::Retry(newer) => tid = newer,
+                    Some(FailureAction::Retry(newer)) => tid = newer,
                 }
                 continue;
             }
@@ -122,6 +101,34 @@ impl ModifyTableState {
                 FailureAction::Retry(newer) => tid = newer,
             }
         }
+    }
+
+    /// Deletes a row that an update moves to another partition. Returns `None` if the row was deleted, and otherwise
+    /// what to do with it.
+    fn delete_moving_row<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut TargetTable,
+        tid: Tid,
+    ) -> PgResult<Option<FailureAction>> {
+        if let Some(action) = self.lock_for_triggers(x, node, target, tid, TriggerEvent::Delete)? {
+            return Ok(Some(action));
+        }
+        if !x.fire_before_row(node, TriggerEvent::Delete, tid)? {
+            return Ok(Some(FailureAction::Skip));
+        }
+        let heap = &target.table.table.heap;
+        let mut queue = RowQueueEntry::following_updates(heap, x.ctx.storage.txn, tid, RowLockMode::Update);
+        let result = heap.delete_for_partition_move(&mut queue, LockWait::Block)?;
+        if result == TmResult::Ok {
+            check_crosscheck_snapshot(x, heap, tid)?;
+            x.count_changes(heap, ChangeCounts::for_deletes(1));
+            x.is_moving_row = true;
+            record_row_change(x, node, RowChangeKind::MovedAway(tid))?;
+            return Ok(None);
+        }
+        self.handle_failure(x, node, heap, queue, result).map(Some)
     }
 
     /// Deletes the child's current row.

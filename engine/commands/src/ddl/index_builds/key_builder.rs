@@ -1,0 +1,152 @@
+//! Computes an index's keys and payloads from table rows.
+
+use redoubt_access::{TupleRef, deform};
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{properties, visit};
+use redoubt_catalog::Relation;
+use redoubt_error::PgResult;
+use redoubt_exec::{ExecContext, RowEvaluator, encode_key, encode_payload};
+use redoubt_functions::{Datum, Oid, TupleDesc, io};
+use redoubt_plan::compile_row_program;
+use redoubt_plan::metadata::{IndexInfo, PlannerContext};
+use redoubt_statement::scope::StatementScope;
+use redoubt_version::Leniency;
+use std::sync::Arc;
+
+/// Computes an index's keys from table rows.
+pub(crate) struct IndexKeyBuilder {
+    pub(super) table: Oid,
+    pub(super) index: Arc<IndexInfo>,
+    desc: TupleDesc,
+    /// The number of leading table columns to deform; the later ones are not needed.
+    deformed_column_count: usize,
+    predicate: Option<RowEvaluator>,
+    /// Evaluates the expression columns. It is separate from the predicate because it may fail for rows that the
+    /// predicate excludes.
+    evaluator: Option<RowEvaluator>,
+    row: Vec<Datum>,
+}
+
+impl IndexKeyBuilder {
+    pub(crate) fn new(
+        index: Arc<IndexInfo>,
+        table: &Relation,
+        planner: &PlannerContext<'_>,
+    ) -> PgResult<IndexKeyBuilder> {
+        let exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
+        let [evaluator, predicate] = [&exprs[..], index.predicate.as_slice()].map(|exprs| {
+            (!exprs.is_empty())
+                .then(|| compile_row_program(exprs, &table.desc, planner).map(RowEvaluator::new))
+        });
+        let (evaluator, predicate) = (evaluator.transpose()?, predicate.transpose()?);
+        let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
+        let deformed_column_count =
+            if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
+        let desc = table.desc.clone();
+        Ok(IndexKeyBuilder {
+            table: table.oid,
+            index,
+            desc,
+            deformed_column_count,
+            predicate,
+            evaluator,
+            row: Vec::new(),
+        })
+    }
+
+    /// Under `redoubt.strict`, evaluates a predicate that references no column once, before the first row. If it is
+    /// true, it is not evaluated again.
+    pub(super) fn evaluate_constant_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
+        if let Some(predicate) = &self.index.predicate
+            && scope.tx.rejects_leniency(Leniency::FailingConstantPredicate)
+            && properties::is_immutable(predicate)
+            && !visit::any_node(predicate, &mut |node, _| matches!(node, Expr::Var(_)))
+            && matches!(crate::ddl::tables::rewrite::evaluate_constant(scope, predicate)?, Datum::Bool(true))
+        {
+            self.predicate = None;
+        }
+        Ok(())
+    }
+
+    /// Encodes a row's key into `out` and returns whether any key column is NULL. Returns `None` if the index excludes
+    /// the row.
+    pub(crate) fn encode_key(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        tuple: TupleRef<'_>,
+        out: &mut Vec<u8>,
+    ) -> PgResult<Option<bool>> {
+        out.clear();
+        if !self.load_row(ctx, tuple)? {
+            return Ok(None);
+        }
+        let IndexKeyBuilder { index, evaluator, row, .. } = self;
+        encode_key(index, ctx.env, column_values(index, evaluator.as_ref(), row), out)
+    }
+
+    /// Encodes the payload stored with the most recently computed key.
+    pub(crate) fn encode_payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
+        let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
+        encode_payload(&self.index, values, key, out)
+    }
+
+    /// Deforms a row and evaluates the index's expressions. Returns false if the predicate excludes the row.
+    fn load_row(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
+        self.row.clear();
+        deform(tuple, &self.desc, self.deformed_column_count, &mut self.row)?;
+        if let Some(predicate) = &mut self.predicate {
+            predicate.evaluate(ctx, &self.row)?;
+            if !matches!(predicate.output(0), Datum::Bool(true)) {
+                return Ok(false);
+            }
+        }
+        let Some(evaluator) = &mut self.evaluator else { return Ok(true) };
+        evaluator.evaluate(ctx, &self.row).map(|_| true)
+    }
+
+    /// Returns the values of the index's columns for a row, or `None` if the index excludes it.
+    pub(crate) fn values(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        tuple: TupleRef<'_>,
+    ) -> PgResult<Option<Vec<Datum>>> {
+        if !self.load_row(ctx, tuple)? {
+            return Ok(None);
+        }
+        Ok(Some(column_values(&self.index, self.evaluator.as_ref(), &self.row).cloned().collect()))
+    }
+
+    /// Formats a row's key as `(a, b)=(1, 2)`.
+    pub(super) fn format_key(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
+        self.load_row(ctx, tuple)?;
+        let IndexKeyBuilder { index, evaluator, row, desc, .. } = self;
+        let (mut names, mut texts) = (Vec::new(), Vec::new());
+        let columns = index.columns[..index.key_column_count].iter();
+        for (column, value) in columns.zip(column_values(index, evaluator.as_ref(), row)) {
+            names.push(match &column.expr_text {
+                Some(text) => text.to_string(),
+                None => redoubt_catalog::names::quote_identifier(&desc.attrs[column.attno as usize - 1].name),
+            });
+            texts.push(match value {
+                Datum::Null => "null".to_string(),
+                value => io::output_string(value, redoubt_exec::value_type(column, desc), ctx.env)?,
+            });
+        }
+        Ok(format!("({})=({})", names.join(", "), texts.join(", ")))
+    }
+}
+
+fn column_values<'v>(
+    index: &'v IndexInfo,
+    evaluator: Option<&'v RowEvaluator>,
+    row: &'v [Datum],
+) -> impl Iterator<Item = &'v Datum> {
+    let mut expressions = 0..;
+    index.columns.iter().map(move |column| match &column.expr {
+        None => &row[column.attno as usize - 1],
+        Some(_) => {
+            let at = expressions.next().expect("the range has no end");
+            evaluator.expect("an index over expressions computes them").output(at)
+        }
+    })
+}

@@ -1,0 +1,79 @@
+//! Evaluates the binary and unary arithmetic operators of a `jsonpath`.
+
+use super::{Evaluation, PathError, PathResult, ResultSink, suppressible_error};
+use crate::Jsonb;
+use crate::jsonpath::item::Item;
+use crate::jsonpath::{BinaryOp, Step, StepChain, UnaryOp};
+use crate::numeric::Numeric;
+use redoubt_error::code;
+
+impl<'a> Evaluation<'a, '_> {
+    pub(super) fn eval_arithmetic(
+        &mut self,
+        operator: BinaryOp,
+        left: &StepChain,
+        right: &StepChain,
+        item: &Item<'a>,
+    ) -> PathResult<Numeric> {
+        let left = self.eval_operand(left, item, true)?;
+        let right = self.eval_operand(right, item, true)?;
+        let single = |values: &[Item<'a>], side: &str| match values {
+            [value] => match value.value() {
+                Jsonb::Number(number) => Ok(number.clone()),
+                _ => non_numeric_operand_error(operator, side),
+            },
+            _ => non_numeric_operand_error(operator, side),
+        };
+        let (left, right) = (single(&left, "left")?, single(&right, "right")?);
+        let result = match operator {
+            BinaryOp::Add => left.plus(&right),
+            BinaryOp::Sub => left.minus(&right),
+            BinaryOp::Mul => left.times(&right),
+            BinaryOp::Div => left.divide(&right),
+            _ => left.remainder(&right),
+        };
+        result.map_err(PathError::suppressible_unless_transient)
+    }
+
+    pub(super) fn execute_unary_sign(
+        &mut self,
+        operator: UnaryOp,
+        operand: &StepChain,
+        steps: &[Step],
+        item: &Item<'a>,
+        mut found: ResultSink<'_, 'a>,
+    ) -> PathResult<bool> {
+        let values = self.eval_operand(operand, item, true)?;
+        let only_existence = found.is_none() && steps.len() == 1;
+        let mut any = false;
+        for value in values {
+            let number = match value.value() {
+                Jsonb::Number(number) => number.clone(),
+                _ if only_existence => continue,
+                _ => {
+                    let sign = if operator == UnaryOp::Minus { '-' } else { '+' };
+                    let message = format!("operand of unary jsonpath operator {sign} is not a numeric value");
+                    return suppressible_error(code::SQL_JSON_NUMBER_NOT_FOUND, message);
+                }
+            };
+            let number = if operator == UnaryOp::Minus { number.negated() } else { number };
+            if self.execute_next(
+                steps,
+                Item::from_computed_value(Jsonb::Number(number)),
+                found.as_deref_mut(),
+            )? {
+                any = true;
+                if found.is_none() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(any)
+    }
+}
+
+fn non_numeric_operand_error<T>(operator: BinaryOp, side: &str) -> PathResult<T> {
+    let operator = operator.text();
+    let message = format!("{side} operand of jsonpath operator {operator} is not a single numeric value");
+    suppressible_error(code::SINGLETON_SQL_JSON_ITEM_REQUIRED, message)
+}
