@@ -14,6 +14,7 @@ mod crash_restart;
 mod deployment;
 mod devices;
 mod documents;
+mod dropped_databases;
 mod encryption;
 mod flushes;
 mod groups;

@@ -355,6 +355,12 @@ impl DatabaseCache {
         }
     }
 
+    /// Removes all entries and frees the memory of the hash tables.
+    pub(crate) fn release_memory(&self) {
+        self.invalidate(Lsn::new(self.last_change_lsn.load(Ordering::Acquire)));
+        self.shards.iter().for_each(|shard| shard.write().entries.shrink_to_fit());
+    }
+
     /// Removes all entries, so that later lookups read the catalogs again.
     pub fn clear(&self) {
         for shard in &self.shards {

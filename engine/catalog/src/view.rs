@@ -87,9 +87,12 @@ impl Catalog {
         &self.oid_allocator
     }
 
-    /// Discards the cache of a dropped database.
-    pub fn remove_database(&self, database: Oid) {
-        self.database_caches.write().remove(&database);
+    /// Frees the cached entries of a database that is being dropped. The cache stays usable, since the transaction may
+    /// still abort.
+    pub fn release_database_cache(&self, database: Oid) {
+        if let Some(cache) = self.database_caches.read().get(&database) {
+            cache.release_memory();
+        }
     }
 }
 

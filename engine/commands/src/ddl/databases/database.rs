@@ -203,6 +203,7 @@ pub fn drop_database(
         txns.acquire_slot(&slot.definition.name, tx.session_info.backend.pid())?.remove()?;
     }
     Ddl::new(scope.store(), &scope.search_path).drop_database(row.oid)?;
+    tx.session_info.shared.catalog.release_database_cache(row.oid);
     redoubt_buffer::blocking(|| drop_database_storage(scope.store(), row.oid))
 }
 
