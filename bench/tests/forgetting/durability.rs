@@ -12,8 +12,8 @@ use crate::options;
 use redoubt_conformance::SeededRng;
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::scratch_dir;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::EmbeddedCluster;
-use redoubt_io::crash_sim::CrashSimStorage;
 use std::path::Path;
 use std::time::{Duration, Instant};
 

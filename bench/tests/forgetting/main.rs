@@ -12,8 +12,8 @@ mod in_process;
 use in_process::InProcessServer;
 use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist};
 use redoubt_conformance::scratch_dir;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, FailureAction};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::ShardOptions;
 
 const CLIENTS: u64 = 6;

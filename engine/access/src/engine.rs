@@ -134,7 +134,7 @@ impl Engine {
         })
     }
 
-    /// Creates an engine on a new in-memory volume, for tests. Also returns the volume, which can verify pages and
+    /// Creates an engine on a new in-memory volume. Also returns the volume, which can verify pages and
     /// simulate a crash.
     ///
     /// # Errors

@@ -37,8 +37,9 @@ mod short;
 
 pub use encode::{encode, encode_if_short};
 use encode::{encode_nested, put_length_prefixed, put_tagged};
+use redoubt_page::put_varint;
 pub use short::put_text;
-use short::{put_signed, put_unsigned, put_varint};
+use short::{put_signed, put_unsigned};
 
 const TAG_NULL: u8 = 0x00;
 const TAG_FALSE: u8 = 0x01;

@@ -111,13 +111,6 @@ impl<'p> Mtr<'p> {
         self.add_latch(pin.latch_exclusively())
     }
 
-    /// Latches a page exclusively, unless that would have to wait.
-    pub fn try_latch(&mut self, pin: &PinnedPage) -> Option<LatchHandle> {
-        self.assert_not_latched(pin);
-        let latch = pin.try_latch_exclusively()?;
-        Some(self.add_latch(latch))
-    }
-
     /// Like [`Mtr::latch`], but returns the existing handle if this MTR has already latched the page.
     pub fn get_or_latch(&mut self, pin: &PinnedPage) -> LatchHandle {
         let is_it =

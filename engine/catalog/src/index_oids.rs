@@ -66,7 +66,6 @@ pub const PROC_NAME: Oid = 2691;
 pub const PROC_OID: Oid = 2690;
 pub const PUBLICATION_NAMESPACE_PNNSPID: Oid = 6239;
 pub const PUBLICATION_OID: Oid = 6110;
-pub const PUBLICATION_REL_OID: Oid = 6112;
 pub const PUBLICATION_REL_PRPUBID: Oid = 6116;
 pub const PUBLICATION_REL_PRRELID: Oid = 6113;
 pub const RANGE_MULTIRANGE: Oid = 2228;

@@ -19,11 +19,6 @@ impl SqlState {
         // The constructors admit ASCII only.
         std::str::from_utf8(&self.0).expect("a SQLSTATE is ASCII")
     }
-
-    /// The condition name, such as `division_by_zero`, if PostgreSQL has one.
-    pub fn condition_name(&self) -> Option<&'static str> {
-        code::ALL_CONDITIONS.iter().find(|(code, _)| code == self).map(|(_, name)| *name)
-    }
 }
 
 impl fmt::Display for SqlState {

@@ -1,4 +1,4 @@
-//! OIDs of the built-in types, one constant per type, with the values from PostgreSQL 15's `pg_type`.
+//! OIDs of the built-in types that the code names, with the values from PostgreSQL 15's `pg_type`.
 
 pub(crate) mod info;
 pub(crate) mod modifiers;
@@ -37,24 +37,14 @@ pub const XID: Oid = 28;
 pub const CID: Oid = 29;
 /// The OID of the type `oidvector`.
 pub const OIDVECTOR: Oid = 30;
-/// The OID of the type `pg_ddl_command`.
-pub const PG_DDL_COMMAND: Oid = 32;
 /// The OID of the type `json`.
 pub const JSON: Oid = 114;
 /// The OID of the type `xml`.
 pub const XML: Oid = 142;
-/// The OID of the type `xml[]`.
-pub const XML_ARRAY: Oid = 143;
 /// The OID of the type `pg_node_tree`.
 pub const PG_NODE_TREE: Oid = 194;
 /// The OID of the type `json[]`.
 pub const JSON_ARRAY: Oid = 199;
-/// The OID of the type `table_am_handler`.
-pub const TABLE_AM_HANDLER: Oid = 269;
-/// The OID of the type `xid8[]`.
-pub const XID8_ARRAY: Oid = 271;
-/// The OID of the type `index_am_handler`.
-pub const INDEX_AM_HANDLER: Oid = 325;
 /// The OID of the type `point`.
 pub const POINT: Oid = 600;
 /// The OID of the type `lseg`.
@@ -67,12 +57,8 @@ pub const BOX: Oid = 603;
 pub const POLYGON: Oid = 604;
 /// The OID of the type `line`.
 pub const LINE: Oid = 628;
-/// The OID of the type `line[]`.
-pub const LINE_ARRAY: Oid = 629;
 /// The OID of the type `cidr`.
 pub const CIDR: Oid = 650;
-/// The OID of the type `cidr[]`.
-pub const CIDR_ARRAY: Oid = 651;
 /// The OID of the type `float4`.
 pub const FLOAT4: Oid = 700;
 /// The OID of the type `float8`.
@@ -81,76 +67,40 @@ pub const FLOAT8: Oid = 701;
 pub const UNKNOWN: Oid = 705;
 /// The OID of the type `circle`.
 pub const CIRCLE: Oid = 718;
-/// The OID of the type `circle[]`.
-pub const CIRCLE_ARRAY: Oid = 719;
 /// The OID of the type `macaddr8`.
 pub const MACADDR8: Oid = 774;
-/// The OID of the type `macaddr8[]`.
-pub const MACADDR8_ARRAY: Oid = 775;
 /// The OID of the type `money`.
 pub const MONEY: Oid = 790;
-/// The OID of the type `money[]`.
-pub const MONEY_ARRAY: Oid = 791;
 /// The OID of the type `macaddr`.
 pub const MACADDR: Oid = 829;
 /// The OID of the type `inet`.
 pub const INET: Oid = 869;
 /// The OID of the type `bool[]`.
 pub const BOOL_ARRAY: Oid = 1000;
-/// The OID of the type `bytea[]`.
-pub const BYTEA_ARRAY: Oid = 1001;
 /// The OID of the type `"char"[]`.
 pub const CHAR_ARRAY: Oid = 1002;
 /// The OID of the type `name[]`.
 pub const NAME_ARRAY: Oid = 1003;
 /// The OID of the type `int2[]`.
 pub const INT2_ARRAY: Oid = 1005;
-/// The OID of the type `int2vector[]`.
-pub const INT2VECTOR_ARRAY: Oid = 1006;
 /// The OID of the type `int4[]`.
 pub const INT4_ARRAY: Oid = 1007;
-/// The OID of the type `regproc[]`.
-pub const REGPROC_ARRAY: Oid = 1008;
 /// The OID of the type `text[]`.
 pub const TEXT_ARRAY: Oid = 1009;
-/// The OID of the type `tid[]`.
-pub const TID_ARRAY: Oid = 1010;
-/// The OID of the type `xid[]`.
-pub const XID_ARRAY: Oid = 1011;
-/// The OID of the type `cid[]`.
-pub const CID_ARRAY: Oid = 1012;
-/// The OID of the type `oidvector[]`.
-pub const OIDVECTOR_ARRAY: Oid = 1013;
-/// The OID of the type `bpchar[]`.
-pub const BPCHAR_ARRAY: Oid = 1014;
 /// The OID of the type `varchar[]`.
 pub const VARCHAR_ARRAY: Oid = 1015;
 /// The OID of the type `int8[]`.
 pub const INT8_ARRAY: Oid = 1016;
-/// The OID of the type `point[]`.
-pub const POINT_ARRAY: Oid = 1017;
-/// The OID of the type `lseg[]`.
-pub const LSEG_ARRAY: Oid = 1018;
-/// The OID of the type `path[]`.
-pub const PATH_ARRAY: Oid = 1019;
-/// The OID of the type `box[]`.
-pub const BOX_ARRAY: Oid = 1020;
 /// The OID of the type `float4[]`.
 pub const FLOAT4_ARRAY: Oid = 1021;
 /// The OID of the type `float8[]`.
 pub const FLOAT8_ARRAY: Oid = 1022;
-/// The OID of the type `polygon[]`.
-pub const POLYGON_ARRAY: Oid = 1027;
 /// The OID of the type `oid[]`.
 pub const OID_ARRAY: Oid = 1028;
 /// The OID of the type `aclitem`.
 pub const ACLITEM: Oid = 1033;
 /// The OID of the type `aclitem[]`.
 pub const ACLITEM_ARRAY: Oid = 1034;
-/// The OID of the type `macaddr[]`.
-pub const MACADDR_ARRAY: Oid = 1040;
-/// The OID of the type `inet[]`.
-pub const INET_ARRAY: Oid = 1041;
 /// The OID of the type `bpchar`.
 pub const BPCHAR: Oid = 1042;
 /// The OID of the type `varchar`.
@@ -165,38 +115,26 @@ pub const TIMESTAMP: Oid = 1114;
 pub const TIMESTAMP_ARRAY: Oid = 1115;
 /// The OID of the type `date[]`.
 pub const DATE_ARRAY: Oid = 1182;
-/// The OID of the type `time[]`.
-pub const TIME_ARRAY: Oid = 1183;
 /// The OID of the type `timestamptz`.
 pub const TIMESTAMPTZ: Oid = 1184;
 /// The OID of the type `timestamptz[]`.
 pub const TIMESTAMPTZ_ARRAY: Oid = 1185;
 /// The OID of the type `interval`.
 pub const INTERVAL: Oid = 1186;
-/// The OID of the type `interval[]`.
-pub const INTERVAL_ARRAY: Oid = 1187;
 /// The OID of the type `numeric[]`.
 pub const NUMERIC_ARRAY: Oid = 1231;
 /// The OID of the type `cstring[]`.
 pub const CSTRING_ARRAY: Oid = 1263;
 /// The OID of the type `timetz`.
 pub const TIMETZ: Oid = 1266;
-/// The OID of the type `timetz[]`.
-pub const TIMETZ_ARRAY: Oid = 1270;
 /// The OID of the type `bit`.
 pub const BIT: Oid = 1560;
-/// The OID of the type `bit[]`.
-pub const BIT_ARRAY: Oid = 1561;
 /// The OID of the type `varbit`.
 pub const VARBIT: Oid = 1562;
-/// The OID of the type `varbit[]`.
-pub const VARBIT_ARRAY: Oid = 1563;
 /// The OID of the type `numeric`.
 pub const NUMERIC: Oid = 1700;
 /// The OID of the type `refcursor`.
 pub const REFCURSOR: Oid = 1790;
-/// The OID of the type `refcursor[]`.
-pub const REFCURSOR_ARRAY: Oid = 2201;
 /// The OID of the type `regprocedure`.
 pub const REGPROCEDURE: Oid = 2202;
 /// The OID of the type `regoper`.
@@ -207,14 +145,6 @@ pub const REGOPERATOR: Oid = 2204;
 pub const REGCLASS: Oid = 2205;
 /// The OID of the type `regtype`.
 pub const REGTYPE: Oid = 2206;
-/// The OID of the type `regprocedure[]`.
-pub const REGPROCEDURE_ARRAY: Oid = 2207;
-/// The OID of the type `regoper[]`.
-pub const REGOPER_ARRAY: Oid = 2208;
-/// The OID of the type `regoperator[]`.
-pub const REGOPERATOR_ARRAY: Oid = 2209;
-/// The OID of the type `regclass[]`.
-pub const REGCLASS_ARRAY: Oid = 2210;
 /// The OID of the type `regtype[]`.
 pub const REGTYPE_ARRAY: Oid = 2211;
 /// The OID of the type `record`.
@@ -229,8 +159,6 @@ pub const ANYARRAY: Oid = 2277;
 pub const VOID: Oid = 2278;
 /// The OID of the type `trigger`.
 pub const TRIGGER: Oid = 2279;
-/// The OID of the type `language_handler`.
-pub const LANGUAGE_HANDLER: Oid = 2280;
 /// The OID of the type `internal`.
 pub const INTERNAL: Oid = 2281;
 /// The OID of the type `anyelement`.
@@ -239,22 +167,14 @@ pub const ANYELEMENT: Oid = 2283;
 pub const RECORD_ARRAY: Oid = 2287;
 /// The OID of the type `anynonarray`.
 pub const ANYNONARRAY: Oid = 2776;
-/// The OID of the type `txid_snapshot[]`.
-pub const TXID_SNAPSHOT_ARRAY: Oid = 2949;
 /// The OID of the type `uuid`.
 pub const UUID: Oid = 2950;
-/// The OID of the type `uuid[]`.
-pub const UUID_ARRAY: Oid = 2951;
 /// The OID of the type `txid_snapshot`.
 pub const TXID_SNAPSHOT: Oid = 2970;
 /// The OID of the type `fdw_handler`.
 pub const FDW_HANDLER: Oid = 3115;
 /// The OID of the type `pg_lsn`.
 pub const PG_LSN: Oid = 3220;
-/// The OID of the type `pg_lsn[]`.
-pub const PG_LSN_ARRAY: Oid = 3221;
-/// The OID of the type `tsm_handler`.
-pub const TSM_HANDLER: Oid = 3310;
 /// The OID of the type `pg_ndistinct`.
 pub const PG_NDISTINCT: Oid = 3361;
 /// The OID of the type `pg_dependencies`.
@@ -265,22 +185,10 @@ pub const ANYENUM: Oid = 3500;
 pub const TSVECTOR: Oid = 3614;
 /// The OID of the type `tsquery`.
 pub const TSQUERY: Oid = 3615;
-/// The OID of the type `gtsvector`.
-pub const GTSVECTOR: Oid = 3642;
-/// The OID of the type `tsvector[]`.
-pub const TSVECTOR_ARRAY: Oid = 3643;
-/// The OID of the type `gtsvector[]`.
-pub const GTSVECTOR_ARRAY: Oid = 3644;
-/// The OID of the type `tsquery[]`.
-pub const TSQUERY_ARRAY: Oid = 3645;
 /// The OID of the type `regconfig`.
 pub const REGCONFIG: Oid = 3734;
-/// The OID of the type `regconfig[]`.
-pub const REGCONFIG_ARRAY: Oid = 3735;
 /// The OID of the type `regdictionary`.
 pub const REGDICTIONARY: Oid = 3769;
-/// The OID of the type `regdictionary[]`.
-pub const REGDICTIONARY_ARRAY: Oid = 3770;
 /// The OID of the type `jsonb`.
 pub const JSONB: Oid = 3802;
 /// The OID of the type `jsonb[]`.
@@ -291,44 +199,24 @@ pub const ANYRANGE: Oid = 3831;
 pub const EVENT_TRIGGER: Oid = 3838;
 /// The OID of the type `int4range`.
 pub const INT4RANGE: Oid = 3904;
-/// The OID of the type `int4range[]`.
-pub const INT4RANGE_ARRAY: Oid = 3905;
 /// The OID of the type `numrange`.
 pub const NUMRANGE: Oid = 3906;
-/// The OID of the type `numrange[]`.
-pub const NUMRANGE_ARRAY: Oid = 3907;
 /// The OID of the type `tsrange`.
 pub const TSRANGE: Oid = 3908;
-/// The OID of the type `tsrange[]`.
-pub const TSRANGE_ARRAY: Oid = 3909;
 /// The OID of the type `tstzrange`.
 pub const TSTZRANGE: Oid = 3910;
-/// The OID of the type `tstzrange[]`.
-pub const TSTZRANGE_ARRAY: Oid = 3911;
 /// The OID of the type `daterange`.
 pub const DATERANGE: Oid = 3912;
-/// The OID of the type `daterange[]`.
-pub const DATERANGE_ARRAY: Oid = 3913;
 /// The OID of the type `int8range`.
 pub const INT8RANGE: Oid = 3926;
-/// The OID of the type `int8range[]`.
-pub const INT8RANGE_ARRAY: Oid = 3927;
 /// The OID of the type `jsonpath`.
 pub const JSONPATH: Oid = 4072;
-/// The OID of the type `jsonpath[]`.
-pub const JSONPATH_ARRAY: Oid = 4073;
 /// The OID of the type `regnamespace`.
 pub const REGNAMESPACE: Oid = 4089;
-/// The OID of the type `regnamespace[]`.
-pub const REGNAMESPACE_ARRAY: Oid = 4090;
 /// The OID of the type `regrole`.
 pub const REGROLE: Oid = 4096;
-/// The OID of the type `regrole[]`.
-pub const REGROLE_ARRAY: Oid = 4097;
 /// The OID of the type `regcollation`.
 pub const REGCOLLATION: Oid = 4191;
-/// The OID of the type `regcollation[]`.
-pub const REGCOLLATION_ARRAY: Oid = 4192;
 /// The OID of the type `int4multirange`.
 pub const INT4MULTIRANGE: Oid = 4451;
 /// The OID of the type `nummultirange`.
@@ -345,16 +233,10 @@ pub const INT8MULTIRANGE: Oid = 4536;
 pub const ANYMULTIRANGE: Oid = 4537;
 /// The OID of the type `anycompatiblemultirange`.
 pub const ANYCOMPATIBLEMULTIRANGE: Oid = 4538;
-/// The OID of the type `pg_brin_bloom_summary`.
-pub const PG_BRIN_BLOOM_SUMMARY: Oid = 4600;
-/// The OID of the type `pg_brin_minmax_multi_summary`.
-pub const PG_BRIN_MINMAX_MULTI_SUMMARY: Oid = 4601;
 /// The OID of the type `pg_mcv_list`.
 pub const PG_MCV_LIST: Oid = 5017;
 /// The OID of the type `pg_snapshot`.
 pub const PG_SNAPSHOT: Oid = 5038;
-/// The OID of the type `pg_snapshot[]`.
-pub const PG_SNAPSHOT_ARRAY: Oid = 5039;
 /// The OID of the type `xid8`.
 pub const XID8: Oid = 5069;
 /// The OID of the type `anycompatible`.
@@ -365,15 +247,3 @@ pub const ANYCOMPATIBLEARRAY: Oid = 5078;
 pub const ANYCOMPATIBLENONARRAY: Oid = 5079;
 /// The OID of the type `anycompatiblerange`.
 pub const ANYCOMPATIBLERANGE: Oid = 5080;
-/// The OID of the type `int4multirange[]`.
-pub const INT4MULTIRANGE_ARRAY: Oid = 6150;
-/// The OID of the type `nummultirange[]`.
-pub const NUMMULTIRANGE_ARRAY: Oid = 6151;
-/// The OID of the type `tsmultirange[]`.
-pub const TSMULTIRANGE_ARRAY: Oid = 6152;
-/// The OID of the type `tstzmultirange[]`.
-pub const TSTZMULTIRANGE_ARRAY: Oid = 6153;
-/// The OID of the type `datemultirange[]`.
-pub const DATEMULTIRANGE_ARRAY: Oid = 6155;
-/// The OID of the type `int8multirange[]`.
-pub const INT8MULTIRANGE_ARRAY: Oid = 6157;

@@ -12,8 +12,6 @@ pub struct Xid(u64);
 impl Xid {
     /// The ID that refers to no transaction.
     pub const INVALID: Self = Self(0);
-    /// The ID that wrote the bootstrap catalog rows. It always counts as committed before every other transaction.
-    pub const BOOTSTRAP: Self = Self(1);
     /// The ID for rows whose writer no longer matters. It always counts as committed before every other transaction.
     pub const FROZEN: Self = Self(2);
     /// The first ID that is assigned to a transaction.

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
     use crate::transport::VolumeOutbound;
     use redoubt_client::MessageReceiver;
-    use redoubt_io::crash_sim::CrashSimStorage;
+    use redoubt_crash_sim::CrashSimStorage;
 
     #[test]
     fn pinned_shards_have_a_core_each() {

@@ -1,8 +1,8 @@
 //! Durable storage for log files, page files and control files, behind narrow traits.
 //!
 //! There are two implementations. [`DiskStorage`] uses a file system, through io_uring if the kernel permits it and
-//! otherwise through blocking calls on a few threads ([`portable`]). [`crash_sim`] is in memory, and on
-//! [`crash_sim::CrashSimStorage::kill`] loses whatever a power cut could lose. Callers run their futures with
+//! otherwise through blocking calls on a few threads ([`portable`]). The crate `redoubt-crash-sim`, for tests, is in
+//! memory, and on a simulated kill loses whatever a power cut could lose. Callers run their futures with
 //! [`Storage::drive`]: io_uring futures need the executor that owns the ring, and the others run on any executor.
 //!
 //! All implementations follow these rules, and all callers rely on them:
@@ -20,7 +20,6 @@
 
 mod buffer;
 mod bulk_read;
-pub mod crash_sim;
 mod device;
 mod disk;
 mod event_loop;
@@ -44,6 +43,7 @@ pub use event_loop::drive_with_poll;
 pub use executor::block_on;
 pub use inline_poll::lend_thread;
 pub use lock::{DirectoryLock, LockError};
+pub use names::check_name;
 pub use prefixed::PrefixedStorage;
 pub use reserve::DiskReserve;
 pub use watch::SocketWatch;

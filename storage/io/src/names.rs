@@ -3,7 +3,7 @@
 use std::io;
 
 /// Checks that a file name follows the rules described at [`crate::Storage`].
-pub(crate) fn check_name(name: &str) -> io::Result<()> {
+pub fn check_name(name: &str) -> io::Result<()> {
     let sound = |component: &str| {
         !component.is_empty()
             && !component.starts_with('.')

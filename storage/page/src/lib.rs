@@ -15,7 +15,6 @@ mod checksum;
 mod delta;
 mod describe;
 pub mod filter;
-pub mod fuzz;
 mod ids;
 mod op;
 mod page;
@@ -37,4 +36,4 @@ pub use record::{
     RecordHeader, RecordRef, RecordSummary, Records, decode_record, decode_record_prefix, encode_record,
     encoded_len, record_summaries, records,
 };
-pub use varint::DecodeError;
+pub use varint::{DecodeError, put_varint};

@@ -49,7 +49,7 @@ pub(crate) const fn varint_len(value: u64) -> usize {
 
 /// Appends `value` to `out` as a varint.
 #[inline]
-pub(crate) fn put_varint(out: &mut Vec<u8>, value: u64) {
+pub fn put_varint(out: &mut Vec<u8>, value: u64) {
     write_varint(value, |byte| out.push(byte));
 }
 

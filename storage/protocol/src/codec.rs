@@ -88,12 +88,8 @@ impl<'a> Encoder<'a> {
         self.out.extend_from_slice(value);
     }
 
-    pub(crate) fn varint(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.out.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.out.push(value as u8);
+    pub(crate) fn varint(&mut self, value: u64) {
+        redoubt_page::put_varint(self.out, value);
     }
 
     pub(crate) fn lsn(&mut self, value: Lsn) {

@@ -18,7 +18,6 @@ mod codec;
 mod comparison;
 mod control;
 mod election;
-pub mod fuzz;
 mod geometry;
 mod growth;
 mod history;

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use redoubt_io::crash_sim::{CrashSimLog, CrashSimPages, CrashSimStorage};
+use redoubt_crash_sim::{CrashSimLog, CrashSimPages, CrashSimStorage};
 use redoubt_io::{FileRange, IoBuf, LogDevice, PageDevice, Storage};
 
 /// An injected bug in the handling of flushes.

@@ -1,6 +1,6 @@
 //! Injects faults into a running simulation.
 
-use redoubt_io::crash_sim::Fault as DiskFault;
+use redoubt_crash_sim::Fault as DiskFault;
 use redoubt_page::PgId;
 use redoubt_protocol::NodeId;
 

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_io::Storage;
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::{Outbound, PageJobPool, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, Origin};
 

@@ -8,6 +8,7 @@
 //!
 //! Removing a TID never makes an item longer.
 
+use redoubt_page::put_varint;
 use std::cmp::Ordering;
 
 use crate::btree::{MAX_ENTRY_BYTES, TID_BYTES, tid_bytes, tid_from_full_key};
@@ -197,14 +198,6 @@ fn take_delta(bytes: &mut &[u8], last: Tid) -> Option<Tid> {
             take_varint(bytes)?.try_into().ok()?,
         ),
     })
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 #[inline]

@@ -1,6 +1,7 @@
 //! Encodes strings and integers in as few bytes as possible.
 
 use super::{TAG_SHORT_TEXT, TAG_TEXT, put_tagged};
+use redoubt_page::put_varint;
 
 /// Appends a string, padded with `spaces` trailing spaces.
 #[inline]
@@ -26,12 +27,4 @@ pub(super) fn put_signed(out: &mut Vec<u8>, tag: u8, value: i64) {
 pub(super) fn put_unsigned(out: &mut Vec<u8>, tag: u8, value: u32) {
     let len = (32 - value.leading_zeros() as usize).div_ceil(8);
     put_tagged(out, tag + len as u8, &value.to_le_bytes()[..len]);
-}
-
-pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }

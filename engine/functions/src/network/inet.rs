@@ -131,7 +131,7 @@ impl Inet {
 
     fn to_text(self) -> String {
         let mut out = String::new();
-        write_address(self, &mut out);
+        write_address(&self, &mut out);
         if self.mask_bits != self.max_bits() {
             out.push_str(&format!("/{}", self.mask_bits));
         }

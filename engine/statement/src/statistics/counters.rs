@@ -82,7 +82,7 @@ impl TableActivity {
             changed_since_analyze,
             live_rows,
             ..
-        } = *self;
+        } = self;
         let runs = |[asked, automatic]: [MaintenanceRuns; 2]| {
             [
                 asked.count,

@@ -2,8 +2,8 @@
 //! last commit.
 
 use redoubt_client::Volume;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, block_on};
 use redoubt_page::PageId;
 use redoubt_protocol::CopyCount;

@@ -1,8 +1,8 @@
 //! Tests of the basic operations: append, acknowledge, read, grow, close and reopen.
 
 use redoubt_client::VolumeError;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{ClusterError, EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{IoBackend, IoMethod};
 use redoubt_node::ShardOptions;
 use redoubt_page::{Lsn, PageId};

@@ -4,10 +4,10 @@
 use std::time::Instant;
 
 use redoubt_client::Volume;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster};
 use redoubt_io::Storage;
 use redoubt_io::block_on;
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::image_offsets;
 use redoubt_node::log::block::{BlockHeader, SECTOR_BYTES, block_bytes};
 use redoubt_page::{Lsn, PageId};

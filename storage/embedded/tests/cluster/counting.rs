@@ -4,7 +4,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use redoubt_io::crash_sim::{CrashSimLog, CrashSimPages, CrashSimStorage};
+use redoubt_crash_sim::{CrashSimLog, CrashSimPages, CrashSimStorage};
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage};
 
 type Hook = Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>;

@@ -1,8 +1,8 @@
 //! Devices that fail or fill up.
 
 use redoubt_client::VolumeError;
+use redoubt_crash_sim::{CrashSimStorage, Fault};
 use redoubt_embedded::EmbeddedCluster;
-use redoubt_io::crash_sim::{CrashSimStorage, Fault};
 use redoubt_page::PageId;
 
 use crate::kills::SeededRng;

@@ -8,8 +8,8 @@ use redoubt_client::{
     Backpressure, DeferredThrottle, LogFollower, SessionWrites, ThrottleCause, Volume,
     needs_throttle_admission,
 };
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_page::{Lsn, Page, PageId, apply, records};
 
 use crate::model::{Model, small_options};

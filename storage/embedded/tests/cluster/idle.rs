@@ -1,7 +1,7 @@
 //! Tests that idle protection groups take no space in the log.
 
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{Storage, block_on};
 use redoubt_node::{Salvage, SalvagedShard};
 use redoubt_page::{PageId, PgId};

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use redoubt_client::Volume;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{Storage, block_on};
 use redoubt_node::ShardOptions;
 use redoubt_page::PageId;

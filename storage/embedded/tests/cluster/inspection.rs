@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::EmbeddedCluster;
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{Storage, block_on};
 use redoubt_node::Inspector;
 use redoubt_page::{Lsn, PageId};

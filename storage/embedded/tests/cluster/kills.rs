@@ -1,7 +1,7 @@
 //! Crash tests: after a kill at any point, no acknowledged write is lost and no mini-transaction is partly applied.
 
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::ShardOptions;
 use redoubt_page::{Lsn, PageId};
 

@@ -15,7 +15,7 @@ mod model;
 mod recycling;
 mod startup;
 
-use redoubt_io::crash_sim::CrashSimStorage;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_io::{Storage, block_on};
 
 /// Bytes of all logs and page files.

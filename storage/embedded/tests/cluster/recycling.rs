@@ -1,7 +1,7 @@
 //! Tests of log wraparound: records are coalesced into images, chunks are recycled, and files stop growing.
 
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::EmbeddedCluster;
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_page::{Lsn, PageId};
 
 use crate::kills::SeededRng;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_io::{Storage, block_on};
 use redoubt_node::ShardOptions;
 use redoubt_page::PageId;

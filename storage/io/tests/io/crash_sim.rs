@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 
-use redoubt_io::crash_sim::{CrashSimStorage, Fault};
+use redoubt_crash_sim::{CrashSimStorage, Fault};
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage};
 
 use crate::block_on::block_on;

@@ -2,6 +2,7 @@
 //! use this list format.
 
 use redoubt_page::Lsn;
+use redoubt_page::put_varint;
 
 use super::blob::{Blob, BlobRef, Encoding};
 
@@ -87,14 +88,6 @@ pub(super) fn decode_list(bytes: &[u8]) -> Option<EntryList> {
         list.push((key, entry));
     }
     Some(list)
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 fn take_varint(rest: &mut &[u8]) -> Option<u64> {

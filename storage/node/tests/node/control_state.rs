@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use redoubt_io::crash_sim::CrashSimStorage;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_node::{Shard, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 use redoubt_protocol::{

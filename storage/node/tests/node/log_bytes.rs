@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use redoubt_io::crash_sim::CrashSimStorage;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_node::log::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES};
 use redoubt_node::log::compression::BlockCompressor;
 use redoubt_node::log::entry::CopySet;
@@ -381,7 +381,7 @@ fn a_failed_flush_makes_the_log_unusable() {
     let storage = CrashSimStorage::new();
     let log = create(&storage);
     fill(&log, 1, 10);
-    storage.inject_fault(&chunk_file(0), redoubt_io::crash_sim::Fault::Flush);
+    storage.inject_fault(&chunk_file(0), redoubt_crash_sim::Fault::Flush);
     let wanted = [write_group(11, 1, 100, 0b11_1111)];
     assert!(matches!(expect_ready(log.append(&wanted)), Err(LogError::WriteFailed(_))));
     assert!(

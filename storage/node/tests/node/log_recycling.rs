@@ -1,8 +1,8 @@
 //! Tests of log recycling when some nodes are behind others. Each test describes the wrong read or the stall that it
 //! guards against.
 
+use redoubt_crash_sim::Fault;
 use redoubt_io::Storage;
-use redoubt_io::crash_sim::Fault;
 
 use crate::nodes::{ShardHarness, all_nodes};
 use crate::poll::expect_ready;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use redoubt_io::crash_sim::CrashSimStorage;
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_node::log::position::LogId;
 use redoubt_node::log::ring::{Log, LogConfig};
 use redoubt_node::pages::blob::decompress;

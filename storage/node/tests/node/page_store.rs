@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use redoubt_io::crash_sim::{CrashSimPages, CrashSimStorage};
+use redoubt_crash_sim::{CrashSimPages, CrashSimStorage};
 use redoubt_io::{Storage, block_on};
 use redoubt_node::pages::error::StoreError;
 use redoubt_node::pages::staging::{PageUpdate, StagedUpdates};

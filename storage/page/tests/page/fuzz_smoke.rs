@@ -1,6 +1,6 @@
 //! Smoke tests of the fuzz targets, with random bytes and with slightly mutated valid inputs.
 
-use redoubt_page::fuzz::{fuzz_damaged_page, fuzz_decode_and_apply};
+use crate::fuzz_targets::{fuzz_damaged_page, fuzz_decode_and_apply};
 use redoubt_page::{
     Lsn, OpsBuf, Page, PageId, PgId, RecordFlags, RecordHeader, apply_op, encode_record, finish_record,
 };

@@ -3,6 +3,7 @@
 mod copy_and_discard;
 mod filters;
 mod fuzz_smoke;
+mod fuzz_targets;
 mod golden;
 mod model;
 mod random_ops;

@@ -7,13 +7,13 @@ use alloc::vec::Vec;
 use redoubt_page::filter::{Comparison, DROP_ROW, FieldTest, KEEP_ROW, RowFilter, RowLayout};
 use redoubt_page::{Lsn, MembershipEpoch, PAGE_BYTES, PageId, PageKind, PgId, VolumeEpoch};
 
+use super::fuzz_targets::{fuzz_control_state, fuzz_message};
 use super::rng::Rng;
 use super::{consecutive_batch, lsn, member, six_members};
 use crate::batch::LsnRun;
 use crate::bytes::SharedBytes;
 use crate::codec::DecodeError;
 use crate::control::ControlState;
-use crate::fuzz::{fuzz_control_state, fuzz_message};
 use crate::history::{TruncatedRange, TruncationHistory};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId};
 use crate::message::*;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use redoubt_client::{
     MemoryMetadata, MessageReceiver, MetadataStore, Transport, Volume, VolumeParameters, WriterOptions,
 };
+use redoubt_crash_sim::CrashSimStorage;
 use redoubt_embedded::{Shards, ShardsConfig};
-use redoubt_io::crash_sim::CrashSimStorage;
 use redoubt_node::{ShardHandle, ShardOptions};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
 use redoubt_quic::{

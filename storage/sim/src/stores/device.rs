@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::task::Poll;
 
-use redoubt_io::crash_sim::{CrashSimPages, CrashSimStorage};
+use redoubt_crash_sim::{CrashSimPages, CrashSimStorage};
 use redoubt_io::{IoBuf, PageDevice};
 
 #[derive(Default)]

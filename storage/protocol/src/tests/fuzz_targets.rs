@@ -1,4 +1,4 @@
-//! The bodies of the fuzz targets. They are plain functions so that both a smoke test and a fuzzer can call them.
+//! Checks that must hold for arbitrary input bytes.
 
 use alloc::vec::Vec;
 

@@ -1,11 +1,11 @@
-//! The bodies of the fuzz targets. They are plain functions so that both a smoke test and a fuzzer can call them.
+//! Checks that must hold for arbitrary input bytes.
 
-use crate::apply::{ApplyOutcome, apply};
-use crate::describe::{describe, describe_page};
-use crate::ids::PageId;
-use crate::op::OpsBuf;
-use crate::page::{PAGE_BYTES, Page};
-use crate::record::{RecordRef, encode_record, records};
+use redoubt_page::OpsBuf;
+use redoubt_page::PageId;
+use redoubt_page::{ApplyOutcome, apply};
+use redoubt_page::{PAGE_BYTES, Page};
+use redoubt_page::{RecordRef, encode_record, records};
+use redoubt_page::{describe, describe_page};
 
 /// Decodes `bytes` as concatenated records and applies them in order to one page, adjusting each header to match it.
 /// For any input, nothing may panic, a decoded record must re-encode to the same bytes, a rejected record must leave
@@ -20,12 +20,12 @@ pub fn fuzz_decode_and_apply(bytes: &[u8]) {
         let mut aimed = *record.header();
         aimed.page_id = page.page_id();
         aimed.prev_page_lsn = page.lsn();
-        let mut encoded = alloc::vec::Vec::new();
-        if aimed.prev_page_lsn >= aimed.lsn || record.ops_bytes().len() > crate::MAX_OPS_BYTES {
+        let mut encoded = Vec::new();
+        if aimed.prev_page_lsn >= aimed.lsn || record.ops_bytes().len() > redoubt_page::MAX_OPS_BYTES {
             continue;
         }
         encode_record(&aimed, record.ops_bytes(), &mut encoded);
-        let aimed = crate::decode_record(&encoded).expect("what was encoded decodes");
+        let aimed = redoubt_page::decode_record(&encoded).expect("what was encoded decodes");
         let before = page.clone();
         match apply(&mut page, &aimed) {
             Ok(ApplyOutcome::Applied) => page.validate().expect("an applied record leaves a sound page"),
@@ -48,7 +48,7 @@ pub fn fuzz_damaged_page(bytes: &[u8]) {
     if let Ok(ops) = OpsBuf::from_encoded(rest.to_vec()) {
         for op in &ops {
             let before = page.clone();
-            match crate::apply_op(&mut page, &op) {
+            match redoubt_page::apply_op(&mut page, &op) {
                 Ok(()) => assert!(!sound || page.validate().is_ok(), "a sound page stays sound"),
                 Err(_) => assert!(page == before, "a refused operation leaves the page alone"),
             }
@@ -60,7 +60,7 @@ fn check_round_trip(record: &RecordRef<'_>) {
     let mut ops = OpsBuf::new();
     record.ops().for_each(|op| ops.push(&op));
     assert_eq!(ops.as_bytes(), record.ops_bytes());
-    let mut again = alloc::vec::Vec::new();
+    let mut again = Vec::new();
     encode_record(record.header(), ops.as_bytes(), &mut again);
     assert_eq!(again, record.bytes());
 }

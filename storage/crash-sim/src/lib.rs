@@ -20,11 +20,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_channel::oneshot;
 
-use crate::buffer::IoBuf;
-use crate::device::{LogDevice, PageDevice, Storage};
-use crate::names::check_name;
 use image::SimulatedFile;
 use image::SplitMix64;
+use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, check_name};
 
 /// The kind of file operation to fail once with EIO. See [`CrashSimStorage::inject`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
