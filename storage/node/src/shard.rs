@@ -48,14 +48,12 @@ use std::sync::Arc;
 use futures_util::future::{Either, select};
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, Page, PageId, PgId, VolumeEpoch};
+use redoubt_page::{PgId, VolumeEpoch};
 use redoubt_protocol::{CatchUp, NodeId, Origin, SegmentCore, SegmentId, TruncationHistory};
 
 use crate::error::ShardError;
 use crate::inbox::{Outbound, ShardCounters, ShardHandle};
-use crate::log::position::LogGeneration;
 use crate::log::ring::Log;
-use crate::lru::Lru;
 use crate::pages::store::{PageStore, StoreOptions};
 use crate::signal::Signal;
 
@@ -146,13 +144,6 @@ struct Node<S: Storage> {
     is_free_space_known: Rc<Cell<bool>>,
 }
 
-/// A cached page, as of a given LSN.
-struct CachedPage {
-    page: Page,
-    /// All of the page's records up to this LSN have been applied.
-    complete_lsn: Lsn,
-}
-
 /// The storage nodes that share one thread and one log, with their page stores.
 pub struct Shard<S: Storage> {
     storage: Rc<S>,
@@ -164,68 +155,21 @@ pub struct Shard<S: Storage> {
     identity: RefCell<ShardIdentity>,
     checkpoint: RefCell<crate::checkpoint::Checkpoint>,
     is_running: Cell<bool>,
-    /// Whether the page stores' indexes have been checked since startup, and any unusable stores handled.
-    are_stores_checked: Cell<bool>,
+    is_closed: Cell<bool>,
     handle: ShardHandle,
     outbound: Box<dyn Outbound>,
     outgoing: RefCell<outgoing::OutgoingMessages>,
-    pending_writes: RefCell<pending::PendingWrites>,
-    pending_creations: RefCell<Vec<write_loop::PendingCreation>>,
+    writes: write_loop::WriteState,
+    reads: read_loop::ReadState,
+    coalescing: coalesce::CoalesceState,
+    disk_space: disk_full::DiskSpaceState,
+    reclaim: reclaim::ReclaimState,
+    repairs: repair::RepairState,
     catch_up: RefCell<CatchUp>,
     transfers: catch_up::TransferBuffers,
-    read_queue: RefCell<std::collections::VecDeque<read_loop::ReadJob>>,
-    page_cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
-    damage: RefCell<repair::UnrepairedDamage>,
-    peer_repairs: RefCell<peer_repair::PeerRepairs>,
-    healthy_peers: RefCell<reset::HealthyPeers>,
-    /// Signals that the shard can be reset to empty: its page store is unusable, and every protection group has a write
-    /// quorum without this shard.
-    reset_signal: Signal,
-    reclaim: reclaim::ReclaimState,
-    scrub: Cell<scrub::ScrubProgress>,
-    /// Tracks the pages that have many log records newer than their stored images.
-    hot_pages: RefCell<hot_pages::HotPages>,
-    /// Wakes the read loop when there are reads to serve.
-    read_signal: Signal,
     /// Wakes the background loop: a chunk has filled up, the VDL or read floor has advanced, space is low, or damage
     /// was found.
     background_signal: Signal,
-    /// Whether the background loop still had work to do at the end of its last time slice.
-    has_background_yielded: Cell<bool>,
-    /// Wakes the write loop: a chunk has become free, or a repair has to be written.
-    write_signal: Signal,
-    /// Whether the write loop is waiting for log space.
-    is_waiting_for_space: Cell<bool>,
-    /// The generation of the oldest log chunk that may hold the start of a batch whose end has not been written yet.
-    partial_batch_generation: Cell<Option<LogGeneration>>,
-    /// Whether the last attempt to coalesce a chunk ran out of space in a page store.
-    is_store_full: Cell<bool>,
-    /// The periodic tick at which writers were last notified that the disk is full.
-    disk_full_report_tick: Cell<Option<u64>>,
-    /// Prefetched records of the pages that are being coalesced.
-    prefetched_records: RefCell<prefetch::PrefetchedRecords>,
-    pacing: RefCell<pacing::Pacing>,
-    last_fill_report: Cell<pressure::FillReport>,
-    /// The periodic tick at which free disk space was last checked.
-    disk_check_tick: Cell<Option<u64>>,
-    /// Whether the shard rejects records that arrive after a gap in their segment's log. Set when such records had to
-    /// be dropped for lack of space.
-    is_rejecting_out_of_order: Cell<bool>,
-    /// Set once the page stores' latest commits have been recorded in the log.
-    store_commit_logged_signal: Signal,
-    /// Whether the background loop is waiting for a newer VDL or read floor to be persisted, or for a segment to
-    /// receive missing records.
-    is_background_blocked: Cell<bool>,
-    /// Whether a tail (log-only) segment may have accumulated enough old records to drop since the last check.
-    is_trim_due: Cell<bool>,
-    /// Whether every segment that was damaged has been repaired and marked as clean again.
-    are_all_segments_clean: Cell<bool>,
-    /// The periodic tick after which idle coalescing last ran, and how many more images it may write before the next
-    /// tick.
-    idle_coalesce_budget: Cell<(u64, usize)>,
-    /// The LSN of the last bulk load record for which the writer was asked to send its VDL and read floor.
-    bulk_load_requested_lsn: Cell<Lsn>,
-    is_closed: Cell<bool>,
     #[cfg(feature = "injected-bugs")]
     injected_bug: Cell<redoubt_protocol::InjectedBug>,
 }
@@ -253,7 +197,7 @@ impl<S: Storage> Shard<S> {
     pub async fn run(mut self) -> Result<(), ShardError> {
         loop {
             if let Either::Left((ended, _)) =
-                select(pin!(self.run_loops()), pin!(self.reset_signal.wait())).await
+                select(pin!(self.run_loops()), pin!(self.repairs.reset_signal.wait())).await
             {
                 return ended;
             }
@@ -270,7 +214,7 @@ impl<S: Storage> Shard<S> {
         let read = poll_fn(|context| slicing.poll(read.as_mut(), context).0);
         let background = poll_fn(|context| {
             let (polled, has_yielded) = slicing.poll(background.as_mut(), context);
-            self.has_background_yielded.set(has_yielded);
+            self.coalescing.set_yielded(has_yielded);
             polled
         });
         let mut loops = pin!(futures_util::future::try_join3(write, read, background));
@@ -318,7 +262,7 @@ impl<S: Storage> Shard<S> {
         let mut states = self.encode_node_states().await?;
         self.carry_over_histories(&mut states);
         self.log.begin_generation(&states).await?;
-        self.is_trim_due.set(true);
+        self.coalescing.request_trim();
         let in_use = self.log.chunks().len() as u64;
         self.update_counters(|counters| counters.chunks_in_use = in_use);
         self.background_signal.set();

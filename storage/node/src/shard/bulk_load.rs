@@ -15,13 +15,13 @@ impl<S: Storage> Shard<S> {
     /// Whether a bulk load has filled pages whose images can be written now, because their records may already be
     /// coalesced.
     pub(super) fn has_bulk_loaded_pages_to_store(&self) -> bool {
-        let Some(last) = self.log.last_bulk_loaded_page().filter(|_| !self.reclaim.is_disk_low.get()) else {
+        let Some(last) = self.log.last_bulk_loaded_page().filter(|_| !self.disk_space.is_low()) else {
             return false;
         };
         let is_ready = self.current_image_limit(last.pg).is_none_or(|limit| last.lsn <= limit);
         // Request a position update, because a protection group that the load has moved past gets no further batch that
         // would carry one.
-        if !is_ready && self.bulk_load_requested_lsn.replace(last.lsn) != last.lsn {
+        if !is_ready && self.coalescing.bulk_load_requested_lsn.replace(last.lsn) != last.lsn {
             self.handle.request_positions(last.lsn);
         }
         is_ready

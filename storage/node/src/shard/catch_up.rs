@@ -69,7 +69,7 @@ impl<S: Storage> Shard<S> {
     pub(super) fn tick_catch_up(&self) {
         self.handle_catch_up_event(CatchUpEvent::Tick);
         let has_pins = self.catch_up.borrow().has_pinned_lsns();
-        if has_pins && self.is_waiting_for_space.get() && self.could_aborting_transfers_free_space() {
+        if has_pins && self.writes.is_waiting_for_space() && self.could_aborting_transfers_free_space() {
             self.handle_catch_up_event(CatchUpEvent::OutOfSpace);
         }
         self.transfers.listings.borrow_mut().expire(self.handle.now_ms());

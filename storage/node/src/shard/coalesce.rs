@@ -5,14 +5,17 @@
 //! records, including those in later chunks, which then need no work for that page. A frequently changed page is
 //! therefore written about once per cycle of the log, and the longer the cycle, the less is written.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{CatchUpEvent, RequestId, SegmentCore};
 
-use super::pacing::Priority;
+use super::hot_pages::HotPages;
+use super::pacing::{Pacing, Priority};
 use super::page_updates::{ImageTarget, UpdateOutcome};
+use super::prefetch::PrefetchedRecords;
 use super::{Node, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::log::ring::Chunk;
@@ -59,12 +62,73 @@ pub(super) enum OutOfOrderRecords {
     Dropped,
 }
 
+/// The state of coalescing, and of trimming, which takes its place in a tail segment.
+#[derive(Default)]
+pub(super) struct CoalesceState {
+    /// Tracks the pages that have many log records newer than their stored images.
+    pub(super) hot_pages: RefCell<HotPages>,
+    /// Prefetched records of the pages that are being coalesced.
+    pub(super) prefetched_records: RefCell<PrefetchedRecords>,
+    pub(super) pacing: RefCell<Pacing>,
+    /// The LSN of the last bulk load record for which the writer was asked to send its VDL and read floor.
+    pub(super) bulk_load_requested_lsn: Cell<Lsn>,
+    is_active: Cell<bool>,
+    /// Whether coalescing is waiting for a newer VDL or read floor to be persisted, for a segment to receive missing
+    /// records, or for a read to release the chunk.
+    is_blocked: Cell<bool>,
+    has_yielded: Cell<bool>,
+    /// Whether the shard rejects records that arrive after a gap in their segment's log. Set when such records had to
+    /// be dropped for lack of space.
+    is_rejecting_out_of_order: Cell<bool>,
+    /// The periodic tick after which idle coalescing last ran, and how many more images it may write before the next
+    /// tick.
+    idle_budget: Cell<(u64, usize)>,
+    /// Whether a tail (log-only) segment may have accumulated enough old records to drop since the last check.
+    is_trim_due: Cell<bool>,
+}
+
+impl CoalesceState {
+    /// Whether a chunk is being coalesced, or the next one is about to be.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_active.get()
+    }
+
+    /// Returns whether coalescing has been blocked since the last call. The caller must then wake the background loop.
+    pub(super) fn take_blocked(&self) -> bool {
+        self.is_blocked.take()
+    }
+
+    /// Whether the background loop still had work to do at the end of its last time slice.
+    pub(super) fn has_yielded(&self) -> bool {
+        self.has_yielded.get()
+    }
+
+    pub(super) fn set_yielded(&self, has_yielded: bool) {
+        self.has_yielded.set(has_yielded);
+    }
+
+    /// Counts one page image against the budget of idle coalescing.
+    pub(super) fn spend_idle_budget(&self) {
+        self.idle_budget.update(|(tick, left)| (tick, left.saturating_sub(1)));
+    }
+
+    /// Makes the next pass of the background loop check whether tail segments can be trimmed.
+    pub(super) fn request_trim(&self) {
+        self.is_trim_due.set(true);
+    }
+
+    /// Returns whether `request_trim` has been called since the last call.
+    pub(super) fn take_trim_request(&self) -> bool {
+        self.is_trim_due.take()
+    }
+}
+
 impl<S: Storage> Shard<S> {
     /// Runs background work whenever it is signalled, until the handle is closed.
     pub(super) async fn background_loop(&self) -> Result<(), ShardError> {
         self.find_free_space().await?;
         self.handle_lost_stores().await?;
-        self.are_stores_checked.set(true);
+        self.repairs.mark_stores_checked();
         while !self.is_closed.get() {
             self.background_signal.wait().await;
             self.seal_and_preallocate().await?;
@@ -87,13 +151,13 @@ impl<S: Storage> Shard<S> {
     /// to end.
     async fn coalesce_if_due(&self) -> Result<(), ShardError> {
         let urge = self.coalesce_reason().filter(|_| !self.is_closed.get());
-        self.reclaim.is_coalescing.set(urge.is_some());
+        self.coalescing.is_active.set(urge.is_some());
         let Some(urge) = urge else { return Ok(()) };
         if self.coalesce_oldest_chunk(urge).await? {
             self.background_signal.set();
         } else {
-            self.reclaim.is_coalescing.set(false);
-            self.idle_coalesce_budget.set((self.handle.periodic_ticks(), 0));
+            self.coalescing.is_active.set(false);
+            self.coalescing.idle_budget.set((self.handle.periodic_ticks(), 0));
         }
         Ok(())
     }
@@ -104,11 +168,13 @@ impl<S: Storage> Shard<S> {
             self.collect_discards();
             let Some(busy) = self.log.seal_oldest_chunk().await? else { break };
             let imaged = busy.into_iter().filter(|(page, _)| !self.is_in_log_only_segment(*page));
-            imaged.for_each(|(page, records)| self.hot_pages.borrow_mut().add_records(page, records));
+            imaged.for_each(|(page, records)| {
+                self.coalescing.hot_pages.borrow_mut().add_records(page, records)
+            });
             yield_now().await;
         }
         // Do not preallocate immediately after startup, when zero-filling a file would delay recovery's flushes.
-        let wants_stock = self.log.should_prepare_next_chunk() && !self.reclaim.is_disk_low.get();
+        let wants_stock = self.log.should_prepare_next_chunk() && !self.disk_space.is_low();
         self.log.ensure_free_chunks(RESERVED_CHUNKS + usize::from(wants_stock)).await?;
         Ok(())
     }
@@ -131,12 +197,12 @@ impl<S: Storage> Shard<S> {
 
     fn coalesce_reason(&self) -> Option<CoalesceReason> {
         let full = self.log.full_chunk_count();
-        if full > self.coalesce_threshold() || full > 0 && self.is_waiting_for_space.get() {
+        if full > self.coalesce_threshold() || full > 0 && self.writes.is_waiting_for_space() {
             return Some(CoalesceReason::LogPressure);
         }
         // Other users of this disk may need the space. This does not make a tail segment act as a full one, which would
         // take more space.
-        if full > 0 && self.reclaim.is_disk_low.get() {
+        if full > 0 && self.disk_space.is_low() {
             return Some(CoalesceReason::Opportunistic(usize::MAX));
         }
         // When idle, coalesce so that reads and the next startup have fewer records to apply.
@@ -151,10 +217,10 @@ impl<S: Storage> Shard<S> {
     /// node that is alone in its shard.
     fn remaining_idle_budget(&self) -> Option<usize> {
         let ticks = self.handle.periodic_ticks();
-        if self.idle_coalesce_budget.get().0 != ticks {
-            self.idle_coalesce_budget.set((ticks, IDLE_IMAGES_PER_TICK));
+        if self.coalescing.idle_budget.get().0 != ticks {
+            self.coalescing.idle_budget.set((ticks, IDLE_IMAGES_PER_TICK));
         }
-        Some(self.idle_coalesce_budget.get().1).filter(|left| *left > 0)
+        Some(self.coalescing.idle_budget.get().1).filter(|left| *left > 0)
     }
 
     /// Recycles the full chunks whose contents are all stored elsewhere, such as those left by a short-lived process.
@@ -179,16 +245,16 @@ impl<S: Storage> Shard<S> {
             counters.chunks_recycled += 1;
             counters.chunks_in_use = in_use;
         });
-        self.write_signal.set();
+        self.writes.wake();
     }
 
     /// Coalesces all records in the oldest full chunk, and recycles it. Returns false if that is not possible yet.
     pub(super) async fn coalesce_oldest_chunk(&self, reason: CoalesceReason) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
         let mut limits = self.coalesce_limits(&chunk, OutOfOrderRecords::Retained);
-        if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && self.is_waiting_for_space.get() {
+        if matches!(limits, Err(CoalesceBlocker::MissingRecords)) && self.writes.is_waiting_for_space() {
             self.drop_out_of_order_records();
-            let is_finished = Some(chunk.generation) < self.partial_batch_generation.get();
+            let is_finished = Some(chunk.generation) < self.writes.partial_batch_generation();
             limits = self.coalesce_limits(
                 &chunk,
                 if is_finished { OutOfOrderRecords::Dropped } else { OutOfOrderRecords::Retained },
@@ -198,9 +264,9 @@ impl<S: Storage> Shard<S> {
             Ok(limits) => limits,
             Err(CoalesceBlocker::AwaitingPositions(lsn)) => {
                 // A newer VDL or read floor is needed. Coalescing is retried once it has been persisted.
-                self.is_background_blocked.set(true);
+                self.coalescing.is_blocked.set(true);
                 self.handle.request_positions(lsn);
-                if self.is_waiting_for_space.get() {
+                if self.writes.is_waiting_for_space() {
                     self.persist_received_positions();
                 }
                 return Ok(false);
@@ -208,7 +274,7 @@ impl<S: Storage> Shard<S> {
             // Coalescing is retried when the pin is released.
             Err(CoalesceBlocker::PinnedByTransfer) => return Ok(false),
             Err(CoalesceBlocker::MissingRecords) => {
-                self.is_background_blocked.set(true);
+                self.coalescing.is_blocked.set(true);
                 return Ok(false);
             }
         };
@@ -222,14 +288,14 @@ impl<S: Storage> Shard<S> {
         if self.update_pages(pages, applied, most_images, Priority::Low).await? == UpdateOutcome::Incomplete {
             return Ok(false);
         }
-        self.is_store_full.set(false);
+        self.disk_space.set_store_full(false);
         self.log_store_commits().await;
         let is_free = self.log.recycle(generation);
         if is_free {
             self.on_chunk_recycled();
         } else {
             // A read is still using the chunk. The next write triggers a retry.
-            self.is_background_blocked.set(true);
+            self.coalescing.is_blocked.set(true);
         }
         Ok(is_free)
     }
@@ -242,8 +308,8 @@ impl<S: Storage> Shard<S> {
                 Err(CoalesceBlocker::PinnedByTransfer)
             )
         };
-        self.reclaim.is_disk_low.get()
-            || self.is_store_full.get()
+        self.disk_space.is_low()
+            || self.disk_space.is_store_full()
             || self.log.full_chunks().first().is_some_and(|chunk| is_pinned(chunk))
     }
 
@@ -280,8 +346,8 @@ impl<S: Storage> Shard<S> {
                 self.process_outputs(slot, core);
             }
         }
-        if self.pending_writes.borrow().has_urgent_writes() {
-            self.write_signal.set();
+        if self.writes.pending.borrow().has_urgent_writes() {
+            self.writes.wake();
         }
     }
 
@@ -292,15 +358,15 @@ impl<S: Storage> Shard<S> {
         for node in &self.nodes {
             node.segments.borrow_mut().values_mut().for_each(|core| any |= core.drop_records_above_gap());
         }
-        self.is_rejecting_out_of_order.set(self.is_rejecting_out_of_order.get() || any);
+        self.coalescing.is_rejecting_out_of_order.set(self.coalescing.is_rejecting_out_of_order.get() || any);
     }
 
     /// Accepts out-of-order records again once half of the log is free.
     fn resume_out_of_order_records(&self) {
-        if self.is_rejecting_out_of_order.get()
+        if self.coalescing.is_rejecting_out_of_order.get()
             && self.log.available_chunk_count() >= self.log.full_chunks().len()
         {
-            self.is_rejecting_out_of_order.set(false);
+            self.coalescing.is_rejecting_out_of_order.set(false);
             for node in &self.nodes {
                 node.segments.borrow_mut().values_mut().for_each(SegmentCore::allow_gaps);
             }
@@ -386,7 +452,7 @@ impl<S: Storage> Shard<S> {
         // or above this VDL. Waiting for that writer to raise the floor would deadlock if the space is needed for its
         // own copies. While there is space the floor still applies, because it also retains unarchived log.
         let is_short = || {
-            self.is_waiting_for_space.get()
+            self.writes.is_waiting_for_space()
                 || self.log.available_chunk_count() <= self.log.full_chunks().len()
         };
         let is_recovering = core.control_state().volume_epoch > core.control_state().history.epoch();
@@ -474,10 +540,10 @@ impl<S: Storage> Shard<S> {
             let store = node.store.borrow();
             let mut items = Vec::new();
             put_store_item(&mut items, (store.store_id(), store.commit_sequence()));
-            self.pending_writes.borrow_mut().push_store_commit(slot, items);
+            self.writes.pending.borrow_mut().push_store_commit(slot, items);
         }
-        self.write_signal.set();
-        self.store_commit_logged_signal.wait().await;
+        self.writes.wake();
+        self.writes.wait_for_store_commits().await;
     }
 
     pub(super) fn pg_of_page(&self, page: PageId) -> Option<PgId> {

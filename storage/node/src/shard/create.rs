@@ -5,6 +5,7 @@ use std::rc::Rc;
 use redoubt_io::Storage;
 use redoubt_protocol::{NodeId, SegmentCore};
 
+use super::read_loop::ReadState;
 use super::{Node, RESERVED_CHUNKS, Shard, ShardOptions};
 use crate::error::ShardError;
 use crate::inbox::{Outbound, ShardHandle};
@@ -13,7 +14,6 @@ use crate::log::bytes::{u16_at, u32_at, u64_at};
 use crate::log::error::LogError;
 use crate::log::position::LogId;
 use crate::log::ring::{Log, LogConfig, MIN_CHUNK_BYTES};
-use crate::lru::Lru;
 use crate::pages::store::PageStore;
 
 pub(super) const IDENTITY_FILE_NAME: &str = "shard";
@@ -171,40 +171,16 @@ impl<S: Storage> Shard<S> {
             handle,
             outbound,
             outgoing: Default::default(),
-            pending_writes: Default::default(),
-            pending_creations: Default::default(),
-            read_queue: Default::default(),
-            page_cache: Lru::new(options.cached_pages).into(),
-            damage: Default::default(),
-            peer_repairs: Default::default(),
-            healthy_peers: Default::default(),
-            reset_signal: Default::default(),
+            writes: Default::default(),
+            reads: ReadState::new(options.cached_pages),
+            coalescing: Default::default(),
+            disk_space: Default::default(),
             reclaim: Default::default(),
-            scrub: Default::default(),
-            hot_pages: Default::default(),
-            read_signal: Default::default(),
+            repairs: Default::default(),
             background_signal: Default::default(),
-            has_background_yielded: Default::default(),
-            write_signal: Default::default(),
-            is_store_full: Default::default(),
-            disk_full_report_tick: Default::default(),
-            prefetched_records: Default::default(),
-            pacing: Default::default(),
-            last_fill_report: Default::default(),
-            disk_check_tick: Default::default(),
-            are_stores_checked: Default::default(),
-            is_waiting_for_space: Default::default(),
-            partial_batch_generation: Default::default(),
-            is_rejecting_out_of_order: Default::default(),
-            store_commit_logged_signal: Default::default(),
             checkpoint: Default::default(),
-            is_running: Default::default(),
-            is_background_blocked: Default::default(),
             slot_hints: std::array::from_fn(|_| Default::default()),
-            is_trim_due: Default::default(),
-            are_all_segments_clean: Default::default(),
-            bulk_load_requested_lsn: Default::default(),
-            idle_coalesce_budget: Default::default(),
+            is_running: Default::default(),
             is_closed: Default::default(),
             #[cfg(feature = "injected-bugs")]
             injected_bug: Default::default(),

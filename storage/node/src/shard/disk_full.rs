@@ -1,4 +1,6 @@
-//! Notifies writers, and logs a message, when records are blocked because the disk is full.
+//! Tracks free disk space. Notifies writers, and logs a message, when records are blocked because the disk is full.
+
+use std::cell::Cell;
 
 use redoubt_io::Storage;
 use redoubt_protocol::{
@@ -8,28 +10,58 @@ use redoubt_protocol::{
 
 use super::Shard;
 
+/// What the shard knows about free disk space, and what it has told writers about it.
+#[derive(Default)]
+pub(super) struct DiskSpaceState {
+    is_low: Cell<bool>,
+    is_store_full: Cell<bool>,
+    /// The periodic tick at which free disk space was last checked.
+    last_check_tick: Cell<Option<u64>>,
+    /// The periodic tick at which writers were last notified that the disk is full.
+    full_report_tick: Cell<Option<u64>>,
+    /// The periodic tick at which a writer last requested reserved space for records that free space.
+    reserve_request_tick: Cell<Option<u64>>,
+}
+
+impl DiskSpaceState {
+    /// Whether the disk was nearly full at the last periodic tick. If so, space is freed as early as possible, even at
+    /// the cost of extra writes.
+    pub(super) fn is_low(&self) -> bool {
+        self.is_low.get()
+    }
+
+    /// Whether the last attempt to coalesce a chunk ran out of space in a page store.
+    pub(super) fn is_store_full(&self) -> bool {
+        self.is_store_full.get()
+    }
+
+    pub(super) fn set_store_full(&self, is_full: bool) {
+        self.is_store_full.set(is_full);
+    }
+}
+
 impl<S: Storage> Shard<S> {
     /// Reports a full disk immediately, and again after every periodic tick for as long as it stays full.
     pub(super) fn report_disk_full(&self) {
         let ticks = self.handle.periodic_ticks();
-        if self.disk_check_tick.replace(Some(ticks)) != Some(ticks) {
-            self.reclaim
-                .is_disk_low
+        if self.disk_space.last_check_tick.replace(Some(ticks)) != Some(ticks) {
+            self.disk_space
+                .is_low
                 .set(self.storage.disk_reserve().is_some_and(|reserve| reserve.is_space_low()));
-            if self.reclaim.is_disk_low.get() {
+            if self.disk_space.is_low() {
                 self.notify_out_of_space(DISK_LOW_NOTICE_ID);
             }
         }
         let is_full = self.log.is_device_full()
-            || self.is_store_full.get()
-            || self.is_waiting_for_space.get() && self.is_reserved_disk_space_in_use();
-        if !is_full && self.disk_full_report_tick.take().is_some() {
+            || self.disk_space.is_store_full()
+            || self.writes.is_waiting_for_space() && self.is_reserved_disk_space_in_use();
+        if !is_full && self.disk_space.full_report_tick.take().is_some() {
             tracing::info!("the disk has free space again");
         }
-        if !is_full || !self.is_waiting_for_space.get() || self.will_space_be_freed() {
+        if !is_full || !self.writes.is_waiting_for_space() || self.will_space_be_freed() {
             return;
         }
-        match self.disk_full_report_tick.replace(Some(ticks)) {
+        match self.disk_space.full_report_tick.replace(Some(ticks)) {
             Some(told_at) if told_at == ticks => return,
             Some(_) => {}
             None => tracing::error!("the disk is full; writes wait until space is freed"),
@@ -47,9 +79,9 @@ impl<S: Storage> Shard<S> {
             return;
         }
         let (was_open, now) = (self.is_log_reserve_unlocked(), Some(self.handle.periodic_ticks()));
-        if self.reclaim.reserve_request_tick.replace(now) != now
+        if self.disk_space.reserve_request_tick.replace(now) != now
             && was_open
-            && self.is_waiting_for_space.get()
+            && self.writes.is_waiting_for_space()
             && let Some(reserve) = self.storage.disk_reserve()
         {
             reserve.unlock_temporarily(USE_RESERVE_DURATION);
@@ -60,7 +92,7 @@ impl<S: Storage> Shard<S> {
     /// Whether a writer has recently requested the use of reserved space, so that its records may use most of one of
     /// the log's reserved chunks.
     pub(super) fn is_log_reserve_unlocked(&self) -> bool {
-        let asked_at = self.reclaim.reserve_request_tick.get();
+        let asked_at = self.disk_space.reserve_request_tick.get();
         asked_at.is_some_and(|nudge| self.handle.periodic_ticks() < nudge + USE_RESERVE_DURATION.as_secs())
     }
 
@@ -72,8 +104,8 @@ impl<S: Storage> Shard<S> {
 
     fn will_space_be_freed(&self) -> bool {
         // Coalescing ends with a write to the log, which may need a free chunk.
-        let can_finish = !self.is_store_full.get() && self.log.free_chunk_count() > 0;
-        self.reclaim.is_coalescing.get() && can_finish || self.has_surplus_log_files()
+        let can_finish = !self.disk_space.is_store_full() && self.log.free_chunk_count() > 0;
+        self.coalescing.is_active() && can_finish || self.has_surplus_log_files()
     }
 
     fn notify_out_of_space(&self, request: RequestId) {

@@ -95,10 +95,10 @@ impl<S: Storage> Shard<S> {
         let page = image.page_id();
         self.update_counters(|counters| counters.records_applied += records as u64);
         if records >= LONG_CHAIN_RECORDS as usize {
-            self.hot_pages.borrow_mut().add_records(page, records as u32);
+            self.coalescing.hot_pages.borrow_mut().add_records(page, records as u32);
             self.background_signal.set();
         } else if records >= MIN_READ_RECORDS_FOR_IMAGE || !self.handle.has_recent_writes() {
-            let mut chains = self.hot_pages.borrow_mut();
+            let mut chains = self.coalescing.hot_pages.borrow_mut();
             if !chains.pages_read_once.insert(page) && chains.materialised_pages.len() < 2 * IMAGE_BATCH_PAGES
             {
                 chains.materialised_pages.insert(page, image.clone());
@@ -113,21 +113,23 @@ impl<S: Storage> Shard<S> {
     /// should if the result will be stored as a new image.
     pub(super) fn should_materialise_for_read(&self, page: PageId, records: usize) -> bool {
         records >= MIN_READ_RECORDS_FOR_IMAGE
-            || self.hot_pages.borrow().pages_read_once.contains(&page) && !self.handle.has_recent_writes()
+            || self.coalescing.hot_pages.borrow().pages_read_once.contains(&page)
+                && !self.handle.has_recent_writes()
     }
 
     /// Records that a page's reader was sent `records` records to apply itself.
     pub(super) fn on_records_served(&self, page: PageId, records: usize) {
         self.update_counters(|counters| counters.records_applied += records as u64);
         if records > 0 && !self.handle.has_recent_writes() {
-            self.hot_pages.borrow_mut().pages_read_once.insert(page);
+            self.coalescing.hot_pages.borrow_mut().pages_read_once.insert(page);
         }
     }
 
     /// Writes new images of the pages that have many log records, up to the highest LSN that may be coalesced.
     pub(super) async fn store_hot_pages(&self) -> Result<(), ShardError> {
-        let long = self.hot_pages.borrow_mut().take_long_chain_pages();
+        let long = self.coalescing.hot_pages.borrow_mut().take_long_chain_pages();
         let made: Vec<(PageId, Lsn)> = self
+            .coalescing
             .hot_pages
             .borrow()
             .materialised_pages
@@ -151,7 +153,9 @@ impl<S: Storage> Shard<S> {
             .collect();
         // It does not matter here if the images cannot be written, because the log still has the records.
         self.update_pages(pages, BTreeMap::new(), usize::MAX, Priority::Normal).await?;
-        made.iter().for_each(|(page, _)| drop(self.hot_pages.borrow_mut().materialised_pages.remove(page)));
+        made.iter().for_each(|(page, _)| {
+            drop(self.coalescing.hot_pages.borrow_mut().materialised_pages.remove(page))
+        });
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use redoubt_io::Storage;
 use redoubt_page::{ApplyError, Lsn, Page, PageId, PgId, RecordRef, decode_record_prefix, records};
 use redoubt_protocol::PageReplay;
 
-use super::{CachedPage, Shard};
+use super::Shard;
 use crate::error::ShardError;
 use crate::log::block::block_bytes;
 use crate::log::entry::IndexEntry;
@@ -87,7 +87,7 @@ impl<S: Storage> Shard<S> {
                 // image.
                 if records > 0 {
                     self.on_page_materialised(&made, records);
-                    self.cache_page(page, &made, upto);
+                    self.reads.cache_page(page, &made, upto);
                 }
                 return Ok(made);
             }
@@ -102,16 +102,6 @@ impl<S: Storage> Shard<S> {
         segment.map_or(Lsn::ZERO, |segment| node.store.borrow().applied_lsn(segment))
     }
 
-    /// Returns the cached version of a page, if applying log records can bring it to `upto`. A version older than the
-    /// applied LSN is unusable, because the records that it needs may have been recycled.
-    pub(super) fn cached_page(&self, page: PageId, contained: Lsn, upto: Lsn) -> Option<Rc<CachedPage>> {
-        self.page_cache
-            .borrow_mut()
-            .get(page)
-            .filter(|cached| (contained..=upto).contains(&cached.complete_lsn))
-            .cloned()
-    }
-
     async fn try_materialise_page(
         &self,
         work: &PageJobPool,
@@ -121,7 +111,7 @@ impl<S: Storage> Shard<S> {
         upto: Lsn,
         applied_lsn: Lsn,
     ) -> Result<(Page, usize), MaterialiseError> {
-        if let Some(cached) = self.cached_page(page, applied_lsn, upto) {
+        if let Some(cached) = self.reads.cached_page(page, applied_lsn, upto) {
             if cached.complete_lsn == upto {
                 return Ok((cached.page.clone(), 0));
             }
@@ -162,14 +152,6 @@ impl<S: Storage> Shard<S> {
                 MaterialiseError::LostStore
             }
             error => MaterialiseError::Shard(error.into()),
-        }
-    }
-
-    fn cache_page(&self, page: PageId, image: &Page, complete_lsn: Lsn) {
-        let mut cache = self.page_cache.borrow_mut();
-        let newer = cache.get(page).is_some_and(|cached| cached.complete_lsn > complete_lsn);
-        if !newer {
-            cache.insert(page, Rc::new(CachedPage { page: image.clone(), complete_lsn }));
         }
     }
 
@@ -279,7 +261,7 @@ impl<S: Storage> Shard<S> {
         let on_disk =
             wanted.iter().take_while(|copies| self.log.cached_record(&copies[0], slot).is_none()).count();
         let is_unread = |copies: &&[RecordLocation]| {
-            self.prefetched_records.borrow().record(copies[0].entry.lsn, slot).is_none()
+            self.coalescing.prefetched_records.borrow().record(copies[0].entry.lsn, slot).is_none()
         };
         let mut ahead = BlockReadAhead::new(wanted[..on_disk].iter().copied().filter(is_unread), slot);
         for (done, copies) in (1_usize..).zip(wanted) {
@@ -291,7 +273,8 @@ impl<S: Storage> Shard<S> {
                 visit(&record)?;
                 continue;
             }
-            if let Some(bytes) = self.prefetched_records.borrow().record(copies[0].entry.lsn, slot) {
+            if let Some(bytes) = self.coalescing.prefetched_records.borrow().record(copies[0].entry.lsn, slot)
+            {
                 let (record, _) = decode_record_prefix(bytes).map_err(|_| MaterialiseError::BrokenChain)?;
                 visit(&record)?;
                 continue;

@@ -77,7 +77,7 @@ impl<S: Storage> Shard<S> {
         let Some(scheduler) = self.handle.scheduler.as_deref().filter(|_| priority == Priority::Low) else {
             return Ok(());
         };
-        if !self.pacing.borrow_mut().is_pause_due(scheduler, self.log.appended_bytes()) {
+        if !self.coalescing.pacing.borrow_mut().is_pause_due(scheduler, self.log.appended_bytes()) {
             return Ok(());
         }
         let room_permille = NO_PAUSE_FILL_PERMILLE.saturating_sub(self.log_fill_permille());
@@ -85,7 +85,7 @@ impl<S: Storage> Shard<S> {
             scheduler.sleep(MAX_PAUSE * room_permille.into() / NO_PAUSE_FILL_PERMILLE.into()).await;
             self.seal_and_preallocate().await?;
         }
-        self.pacing.borrow_mut().next_pause_at = scheduler.now() + TIME_BETWEEN_PAUSES;
+        self.coalescing.pacing.borrow_mut().next_pause_at = scheduler.now() + TIME_BETWEEN_PAUSES;
         Ok(())
     }
 
@@ -93,13 +93,13 @@ impl<S: Storage> Shard<S> {
     fn is_background_urgent(&self) -> bool {
         self.is_closed.get()
             || !self.is_running.get()
-            || self.reclaim.is_disk_low.get()
+            || self.disk_space.is_low()
             || self.log.is_device_full()
-            || !self.are_all_segments_clean.get()
+            || !self.repairs.are_all_segments_clean()
             || !self.transfers.staging_jobs.borrow().is_empty()
-            || self.hot_pages.borrow().has_urgent_page
-            || !self.peer_repairs.borrow().is_empty()
-            || !self.damage.borrow().is_empty()
+            || self.coalescing.hot_pages.borrow().has_urgent_page
+            || !self.repairs.peer_repairs.borrow().is_empty()
+            || self.repairs.has_damage()
     }
 }
 

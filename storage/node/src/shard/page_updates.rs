@@ -95,8 +95,8 @@ impl<S: Storage> Shard<S> {
         let is_for_room = !applied.is_empty()
             && max_images == usize::MAX
             && self.log_fill_permille() < LOOK_AHEAD_MAX_FILL_PERMILLE
-            && !self.reclaim.is_disk_low.get()
-            && !self.is_store_full.get();
+            && !self.disk_space.is_low()
+            && !self.disk_space.is_store_full();
         let mut ahead = Vec::from_iter(self.log.full_chunks().into_iter().skip(1).take(if is_for_room {
             LOOK_AHEAD_CHUNKS
         } else {
@@ -113,7 +113,7 @@ impl<S: Storage> Shard<S> {
                 )
                 .await?;
             let made = self.update_batch(batch, &mut imaging, priority).await;
-            self.prefetched_records.take();
+            self.coalescing.prefetched_records.take();
             outcome = made?;
         }
         if outcome == UpdateOutcome::Complete {
@@ -170,8 +170,8 @@ impl<S: Storage> Shard<S> {
             }
             pass.has_unrecoverable_page |= matches!(made, ComputedUpdate::Unrecoverable);
             let (ComputedUpdate::Image(update) | ComputedUpdate::Delta(update)) = made else { continue };
-            self.hot_pages.borrow_mut().remove(page);
-            self.idle_coalesce_budget.update(|(nudges, left)| (nudges, left.saturating_sub(1)));
+            self.coalescing.hot_pages.borrow_mut().remove(page);
+            self.coalescing.spend_idle_budget();
             pass.remaining_page_budget -= 1;
             pass.pending_bytes += update.stored_bytes();
             pass.pending_updates.push(update);
@@ -258,7 +258,7 @@ impl<S: Storage> Shard<S> {
         if stored >= target.min_lsn {
             return Ok(ComputedUpdate::UpToDate);
         }
-        if let Some(made) = self.hot_pages.borrow_mut().take_materialised_page(page, target) {
+        if let Some(made) = self.coalescing.hot_pages.borrow_mut().take_materialised_page(page, target) {
             return Ok(ComputedUpdate::Image(made));
         }
         let found = self.find_records(target.pg, page, stored, target.max_lsn).await?;
@@ -353,8 +353,8 @@ impl<S: Storage> Shard<S> {
             core.on_coalesced(lsn);
             self.process_outputs(slot, core);
         }
-        if !self.pending_writes.borrow().is_empty() {
-            self.write_signal.set();
+        if !self.writes.pending.borrow().is_empty() {
+            self.writes.wake();
         }
     }
 
@@ -381,7 +381,7 @@ impl<S: Storage> Shard<S> {
             done.push(match result {
                 Ok(value) => Some(value),
                 Err(StoreError::Full) => {
-                    self.is_store_full.set(true);
+                    self.disk_space.set_store_full(true);
                     outcome = UpdateOutcome::Incomplete;
                     None
                 }
@@ -409,7 +409,7 @@ impl<S: Storage> Shard<S> {
         };
         tracing::error!(node = node.id.get(), file, "the index of a page store is damaged; {remedy}");
         // During startup, leave this decision to `handle_lost_stores`.
-        for (_, node) in self.nodes_sharing_store(slot).filter(|_| self.are_stores_checked.get()) {
+        for (_, node) in self.nodes_sharing_store(slot).filter(|_| self.repairs.are_stores_checked()) {
             node.segments
                 .borrow_mut()
                 .values_mut()

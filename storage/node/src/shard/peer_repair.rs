@@ -37,7 +37,7 @@ pub(super) struct PageRepair {
 
 impl<S: Storage> Shard<S> {
     pub(super) fn queue_peer_repair(&self, pg: PgId, page: PageId, min_lsn: Lsn) {
-        let mut mending = self.peer_repairs.borrow_mut();
+        let mut mending = self.repairs.peer_repairs.borrow_mut();
         let wanted = mending.entry(page).or_insert(PageRepair { pg, min_lsn, received_page: None });
         wanted.min_lsn = wanted.min_lsn.max(min_lsn);
     }
@@ -62,7 +62,7 @@ impl<S: Storage> Shard<S> {
     /// response must be complete.
     pub(super) fn request_repair_pages(&self, round: u64) {
         let (by_group, segments) = (self.nodes[0].segment_by_group.borrow(), self.nodes[0].segments.borrow());
-        for (page, wanted) in self.peer_repairs.borrow().iter().take(MAX_PAGES_PER_ROUND) {
+        for (page, wanted) in self.repairs.peer_repairs.borrow().iter().take(MAX_PAGES_PER_ROUND) {
             let Some(core) = by_group.get(&wanted.pg).and_then(|segment| segments.get(segment)) else {
                 continue;
             };
@@ -88,7 +88,7 @@ impl<S: Storage> Shard<S> {
 
     pub(super) fn on_repair_page(&self, reply: &PageReply) {
         let Some(mut image) = decode_served_page(None, &reply.image, decompress) else { return };
-        if let Some(wanted) = self.peer_repairs.borrow_mut().get_mut(&image.page_id()) {
+        if let Some(wanted) = self.repairs.peer_repairs.borrow_mut().get_mut(&image.page_id()) {
             image.set_checksum(image.page_id());
             wanted.received_page.get_or_insert((image, Lsn::new(reply.request.get())));
             self.background_signal.set();
@@ -98,11 +98,11 @@ impl<S: Storage> Shard<S> {
     /// Stores the pages received from peers as images, unless a page is newer than the highest LSN that may be
     /// coalesced.
     pub(super) async fn store_repair_pages(&self) -> Result<(), ShardError> {
-        if self.peer_repairs.borrow().is_empty() {
+        if self.repairs.peer_repairs.borrow().is_empty() {
             return Ok(());
         }
         let mut ready = Vec::new();
-        self.peer_repairs.borrow_mut().retain(|_, wanted| {
+        self.repairs.peer_repairs.borrow_mut().retain(|_, wanted| {
             // The log may have dropped records since the page was requested.
             wanted.received_page.take_if(|(_, complete_to)| *complete_to < self.applied_lsn(0, wanted.pg));
             let given = wanted

@@ -34,7 +34,7 @@ impl<S: Storage> Shard<S> {
             && self.nodes.len() > 1
             && groups.iter().filter(|group| group.compressed.is_some()).count() >= MIN_BULK_LOAD_BLOCKS
             && self.log.available_chunk_count() > RESERVED_CHUNKS + 1
-            && !self.reclaim.is_disk_low.get()
+            && !self.disk_space.is_low()
             && !self.log.is_device_full()
     }
 
@@ -68,14 +68,14 @@ impl<S: Storage> Shard<S> {
             }
             // Wake the write loop, so that it does not wait for what was just taken from the inbox, even if that was
             // only a tick.
-            self.write_signal.set();
+            self.writes.wake();
             if next.messages.len() == known {
                 return pending().await;
             }
             let mut distinct: Vec<_> = batches(&next.messages[known..]).collect();
             distinct.dedup_by(|a, b| a.shares_bytes_with(b));
             for (count, (body, _)) in (1_usize..).zip(distinct.into_iter().flat_map(split_batch)) {
-                self.pending_writes.borrow_mut().compressor.precompress(body);
+                self.writes.pending.borrow_mut().compressor.precompress(body);
                 if count.is_multiple_of(BLOCKS_PER_YIELD) {
                     yield_now().await;
                 }

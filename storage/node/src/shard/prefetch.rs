@@ -76,7 +76,7 @@ impl<S: Storage> Shard<S> {
         ahead: &[Rc<Chunk>],
         priority: Priority,
     ) -> Result<Vec<(PageId, ImageTarget)>, ShardError> {
-        self.prefetched_records.take();
+        self.coalescing.prefetched_records.take();
         let Some(slot) = self.nodes.iter().position(|node| !node.needs_rebuild.get()) else {
             return Ok(pages.collect());
         };
@@ -101,7 +101,7 @@ impl<S: Storage> Shard<S> {
         self.add_pages_of_later_chunks(slot, &mut batch, ahead, priority).await?;
         let prefetched =
             self.read_in_log_order(slot, batch.locations, self.prefetch_bytes(), priority).await?;
-        self.prefetched_records.replace(prefetched);
+        self.coalescing.prefetched_records.replace(prefetched);
         Ok(batch.pages)
     }
 

@@ -46,7 +46,7 @@ impl<S: Storage> Shard<S> {
     /// Returns how full the log is, in thousandths. It is 0 until the number of full chunks exceeds the coalescing
     /// threshold by more than one, and 1000 when there is no chunk for new records.
     pub fn log_fill_permille(&self) -> u16 {
-        if self.is_waiting_for_space.get() {
+        if self.writes.is_waiting_for_space() {
             return FULL_PERMILLE;
         }
         fill_permille(
@@ -59,14 +59,14 @@ impl<S: Storage> Shard<S> {
     /// Reports to writers how full the log is. It reports zero while throttling them would not help, because coalescing
     /// is blocked or the disk is low on space.
     pub(super) fn report_log_fill(&self) {
-        let can_catch_up = self.reclaim.is_coalescing.get()
-            && !self.reclaim.is_disk_low.get()
-            && !self.is_store_full.get()
+        let can_catch_up = self.coalescing.is_active()
+            && !self.disk_space.is_low()
+            && !self.disk_space.is_store_full()
             && !self.log.is_device_full();
         let fill_permille = if can_catch_up { self.log_fill_permille() } else { 0 };
         let report = FillReport { fill_permille, tick: self.handle.periodic_ticks() };
-        if report.should_send(self.last_fill_report.get()) {
-            self.last_fill_report.set(report);
+        if report.should_send(self.writes.last_fill_report.get()) {
+            self.writes.last_fill_report.set(report);
             self.send_notice(|from| log_usage_notice(from, fill_permille));
         }
     }
@@ -92,8 +92,8 @@ impl<S: Storage> Shard<S> {
     }
 
     fn is_coalescing_runnable(&self) -> bool {
-        self.reclaim.is_coalescing.get()
-            && (self.has_background_yielded.get() || self.handle.page_work.waiting_job_count() > 0)
+        self.coalescing.is_active()
+            && (self.coalescing.has_yielded() || self.handle.page_work.waiting_job_count() > 0)
     }
 }
 

@@ -1,12 +1,14 @@
 //! The read loop: serves pages to database instances, and records to recoveries and peers. Reads do not wait for writes
 //! or for each other.
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, PAGE_BYTES};
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use redoubt_protocol::{
     Address, Epochs, GapFill, Images, Message, Origin, PageReply, ReadPage, ReadRange, RecordBatch,
     RecordRequester, Records, RejectReason, Rejected, RequestId, SharedBytes,
@@ -18,7 +20,9 @@ use crate::error::ShardError;
 use crate::inbox::ReadWork;
 use crate::log::error::LogError;
 use crate::log::lookup::{BlockCopy, RecordLocation};
+use crate::lru::Lru;
 use crate::page_work::PageJobPool;
+use crate::signal::Signal;
 
 /// The maximum number of reads in progress.
 const CONCURRENT_READS: usize = 128;
@@ -64,10 +68,58 @@ pub(super) enum ReadJob {
     },
 }
 
+/// A cached page, as of a given LSN.
+pub(super) struct CachedPage {
+    pub(super) page: Page,
+    /// All of the page's records up to this LSN have been applied.
+    pub(super) complete_lsn: Lsn,
+}
+
+/// The state of the read loop: the reads that wait to be served, and the cache of materialised pages.
+pub(super) struct ReadState {
+    queue: RefCell<VecDeque<ReadJob>>,
+    /// Wakes the read loop when there are reads to serve.
+    signal: Signal,
+    page_cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
+}
+
+impl ReadState {
+    pub(super) fn new(cached_pages: usize) -> Self {
+        Self {
+            queue: RefCell::default(),
+            signal: Signal::default(),
+            page_cache: Lru::new(cached_pages).into(),
+        }
+    }
+
+    /// Returns the cached version of a page, if applying log records can bring it to `upto`. A version older than the
+    /// applied LSN is unusable, because the records that it needs may have been recycled.
+    pub(super) fn cached_page(&self, page: PageId, contained: Lsn, upto: Lsn) -> Option<Rc<CachedPage>> {
+        self.page_cache
+            .borrow_mut()
+            .get(page)
+            .filter(|cached| (contained..=upto).contains(&cached.complete_lsn))
+            .cloned()
+    }
+
+    /// Caches a version of a page, unless a newer one is cached.
+    pub(super) fn cache_page(&self, page: PageId, image: &Page, complete_lsn: Lsn) {
+        let mut cache = self.page_cache.borrow_mut();
+        let newer = cache.get(page).is_some_and(|cached| cached.complete_lsn > complete_lsn);
+        if !newer {
+            cache.insert(page, Rc::new(CachedPage { page: image.clone(), complete_lsn }));
+        }
+    }
+
+    pub(super) fn clear_page_cache(&self) {
+        self.page_cache.borrow_mut().retain(|_, _| false);
+    }
+}
+
 impl<S: Storage> Shard<S> {
     pub(super) fn queue_read(&self, job: ReadJob) {
-        self.read_queue.borrow_mut().push_back(job);
-        self.read_signal.set();
+        self.reads.queue.borrow_mut().push_back(job);
+        self.reads.signal.set();
     }
 
     /// Serves reads until the handle is closed and none is left.
@@ -76,7 +128,7 @@ impl<S: Storage> Shard<S> {
         let mut is_closed = false;
         loop {
             while running.len() < CONCURRENT_READS {
-                let Some(job) = self.read_queue.borrow_mut().pop_front() else { break };
+                let Some(job) = self.reads.queue.borrow_mut().pop_front() else { break };
                 running.push(self.serve(job));
             }
             if is_closed && running.is_empty() {
@@ -87,7 +139,7 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             let questions = self.handle.next_reads();
-            let queued = self.read_signal.wait();
+            let queued = self.reads.signal.wait();
             futures_util::pin_mut!(questions, queued);
             let news = select(questions, queued);
             let news = if running.is_empty() {

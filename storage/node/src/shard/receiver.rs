@@ -183,7 +183,7 @@ impl<S: Storage> Shard<S> {
             core.set_log_only(store.is_log_only(segment));
         }
         self.report_segment_event(slot, segment, |address| CatchUpEvent::PagesCommitted(address, token));
-        self.write_signal.set();
+        self.writes.wake();
         self.background_signal.set();
         self.deliver_outgoing();
         Ok(())

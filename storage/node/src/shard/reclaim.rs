@@ -36,13 +36,6 @@ const SWEEP_SPACE_DIVISOR: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct ReclaimState {
-    /// Whether the disk was nearly full at the last periodic tick. If so, space is freed as early as possible, even at
-    /// the cost of extra writes.
-    pub(super) is_disk_low: Cell<bool>,
-    /// The periodic tick at which a writer last requested reserved space for records that free space.
-    pub(super) reserve_request_tick: Cell<Option<u64>>,
-    /// Whether a chunk is being coalesced, or the next one is about to be.
-    pub(super) is_coalescing: Cell<bool>,
     /// The log records that discard a page and may not have been applied to the page stores yet, by protection group.
     discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
     /// The segments that have left their protection group and whose pages have been removed.
@@ -58,13 +51,13 @@ impl<S: Storage> Shard<S> {
     /// Whether the background loop has space to reclaim. Checks at most once per periodic tick.
     pub(super) fn is_reclaim_due(&self) -> bool {
         let ticks = self.handle.periodic_ticks();
-        if self.reclaim.last_check_tick.replace(ticks) == ticks || !self.are_stores_checked.get() {
+        if self.reclaim.last_check_tick.replace(ticks) == ticks || !self.repairs.are_stores_checked() {
             return false;
         }
         self.collect_discards();
         !self.reclaim.discards.borrow().is_empty()
             || self.has_surplus_log_files()
-            || self.reclaim.is_disk_low.get() && !self.log.full_chunks().is_empty()
+            || self.disk_space.is_low() && !self.log.full_chunks().is_empty()
             || self.next_retired_segment().is_some()
             || self.usable_stores().any(|(_, store)| store.has_surplus_extents() || self.needs_sweep(&store))
     }
@@ -247,7 +240,7 @@ impl<S: Storage> Shard<S> {
     /// much as writing it once more. A busy log keeps twice the coalescing threshold. An idle log keeps no more than
     /// the threshold, and no more than the stored pages would fill.
     pub(super) fn has_surplus_log_files(&self) -> bool {
-        let kept = if self.is_store_full.get() || self.reclaim.is_disk_low.get() {
+        let kept = if self.disk_space.is_store_full() || self.disk_space.is_low() {
             0
         } else if self.handle.is_idle() {
             let images = self.usable_stores().map(|(_, store)| store.page_counts().images).max().unwrap_or(0);
@@ -261,7 +254,7 @@ impl<S: Storage> Shard<S> {
     }
 
     fn needs_sweep(&self, store: &PageStore<S::Pages>) -> bool {
-        store.needs_sweep(self.handle.is_idle() || self.reclaim.is_disk_low.get())
+        store.needs_sweep(self.handle.is_idle() || self.disk_space.is_low())
     }
 
     /// Runs a page store change that frees space. If the disk is full, retries it with the use of the reserved disk

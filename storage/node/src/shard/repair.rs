@@ -1,5 +1,6 @@
 //! Tracks detected damage, and repairs it from the other nodes of the shard.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -10,6 +11,9 @@ use redoubt_protocol::{PersistToken, RecordBatch, RequestId, SegmentId, SharedBy
 use super::Shard;
 use super::create::store_file_name;
 use super::materialise::MaterialiseError;
+use super::peer_repair::PeerRepairs;
+use super::reset::HealthyPeers;
+use super::scrub::ScrubProgress;
 use crate::error::ShardError;
 use crate::log::batch_directory::BlockBatch;
 use crate::log::entry::CopySet;
@@ -19,20 +23,56 @@ use crate::log::ring::chunk_name;
 use crate::pages::error::StoreError;
 use crate::pages::staging::StagedUpdates;
 use crate::pages::store::PageStore;
+use crate::signal::Signal;
 
 /// The number of images copied per batch while a store is rebuilt.
 const PAGES_PER_COPY_BATCH: usize = 64;
 const MAX_DAMAGE_WARNINGS: u64 = 100;
 
+/// The state of finding and repairing damage.
+#[derive(Default)]
+pub(super) struct RepairState {
+    pub(super) scrub: Cell<ScrubProgress>,
+    pub(super) peer_repairs: RefCell<PeerRepairs>,
+    pub(super) healthy_peers: RefCell<HealthyPeers>,
+    /// Signals that the shard can be reset to empty: its page store is unusable, and every protection group has a write
+    /// quorum without this shard.
+    pub(super) reset_signal: Signal,
+    damage: RefCell<UnrepairedDamage>,
+    are_stores_checked: Cell<bool>,
+    are_all_segments_clean: Cell<bool>,
+}
+
+impl RepairState {
+    /// Whether any damaged page image or log block is queued for repair.
+    pub(super) fn has_damage(&self) -> bool {
+        !self.damage.borrow().is_empty()
+    }
+
+    /// Whether the page stores' indexes have been checked since startup, and any unusable stores handled.
+    pub(super) fn are_stores_checked(&self) -> bool {
+        self.are_stores_checked.get()
+    }
+
+    pub(super) fn mark_stores_checked(&self) {
+        self.are_stores_checked.set(true);
+    }
+
+    /// Whether every segment that was damaged has been repaired and marked as clean again.
+    pub(super) fn are_all_segments_clean(&self) -> bool {
+        self.are_all_segments_clean.get()
+    }
+}
+
 /// The damaged page images and log blocks that have not been repaired yet.
 #[derive(Default)]
-pub(super) struct UnrepairedDamage {
+struct UnrepairedDamage {
     images: BTreeSet<(usize, PgId, PageId)>,
     blocks: Vec<(usize, PgId, RecordLocation)>,
 }
 
 impl UnrepairedDamage {
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.images.is_empty() && self.blocks.is_empty()
     }
 }
@@ -42,14 +82,14 @@ impl<S: Storage> Shard<S> {
     pub(super) fn record_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MaterialiseError) {
         // The page is already being repaired from a peer. Recording it again would make the background loop retry
         // endlessly.
-        if self.peer_repairs.borrow().contains_key(&page) {
+        if self.repairs.peer_repairs.borrow().contains_key(&page) {
             return;
         }
         let file = match &damage {
             MaterialiseError::DamagedBlock(found) => chunk_name(found.chunk.file_number),
             _ => self.identity.borrow().store_file_and_id(slot).0,
         };
-        let mut noted = self.damage.borrow_mut();
+        let mut noted = self.repairs.damage.borrow_mut();
         let is_new = match damage {
             MaterialiseError::DamagedImage | MaterialiseError::BrokenChain => {
                 noted.images.insert((slot, pg, page))
@@ -84,7 +124,7 @@ impl<S: Storage> Shard<S> {
     /// Repairs damaged data from other nodes' copies.
     pub(super) async fn repair(&self) -> Result<(), ShardError> {
         self.rebuild_lost_stores().await?;
-        let damage = std::mem::take(&mut *self.damage.borrow_mut());
+        let damage = std::mem::take(&mut *self.repairs.damage.borrow_mut());
         for (slot, pg, found) in damage.blocks {
             self.repair_block(slot, pg, &found).await?;
         }
@@ -130,7 +170,7 @@ impl<S: Storage> Shard<S> {
                 };
                 // No state machine is waiting for this write, so the token is a dummy.
                 let token = PersistToken::new(0);
-                self.pending_writes.borrow_mut().push_records(
+                self.writes.pending.borrow_mut().push_records(
                     slot,
                     segment,
                     pg,
@@ -138,7 +178,7 @@ impl<S: Storage> Shard<S> {
                     Some(batch.clone()),
                     positions,
                 );
-                self.write_signal.set();
+                self.writes.wake();
             }
         }
     }
@@ -252,7 +292,7 @@ impl<S: Storage> Shard<S> {
         self.notify_applied_lsns(applied);
         self.deliver_outgoing();
         self.nodes[slot].needs_rebuild.set(false);
-        self.are_all_segments_clean.set(false);
+        self.repairs.are_all_segments_clean.set(false);
         self.nodes[slot].is_free_space_known.set(true);
         self.update_counters(|counters| counters.damage_repaired += 1);
         self.update_lost_store_count();
@@ -310,7 +350,7 @@ impl<S: Storage> Shard<S> {
     /// Marks a segment whose log was damaged as clean again, once it has every record that its peers have, and the
     /// truncation history of the current epoch.
     fn mark_repaired_segments_clean(&self) {
-        if self.are_all_segments_clean.replace(true) {
+        if self.repairs.are_all_segments_clean.replace(true) {
             return;
         }
         for node in self.nodes.iter().filter(|node| !node.needs_rebuild.get()) {
@@ -326,7 +366,7 @@ impl<S: Storage> Shard<S> {
                         .and_then(|segment| segments.get(segment))
                         .is_some_and(|other| other.scl() > core.scl())
                 });
-                self.are_all_segments_clean.set(false);
+                self.repairs.are_all_segments_clean.set(false);
                 // Peers in other shards cannot be inspected, so compare with the LSN that the writer reports must
                 // exist.
                 let positions = core.persisted_positions();

@@ -23,7 +23,7 @@ impl<S: Storage> Shard<S> {
 
     pub(super) fn record_healthy_peer(&self, status: &Status) {
         if status.is_undamaged && self.has_lost_all_pages() {
-            self.healthy_peers.borrow_mut().insert(status.from.segment);
+            self.repairs.healthy_peers.borrow_mut().insert(status.from.segment);
         }
     }
 
@@ -34,12 +34,12 @@ impl<S: Storage> Shard<S> {
         if !self.has_lost_all_pages() {
             return;
         }
-        let (sound, segments) = (self.healthy_peers.take(), self.nodes[0].segments.borrow());
+        let (sound, segments) = (self.repairs.healthy_peers.take(), self.nodes[0].segments.borrow());
         let is_spared = |core: &SegmentCore| {
             core.control_state().membership.write_quorum().is_satisfied(|peer| sound.contains(&peer))
         };
         if segments.values().filter(|core| !core.is_retired()).all(is_spared) {
-            return self.reset_signal.set();
+            return self.repairs.reset_signal.set();
         }
         for control in segments.values().map(SegmentCore::control_state) {
             let Address { pg, segment: own } = control.address;

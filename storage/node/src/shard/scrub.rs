@@ -31,7 +31,7 @@ impl<S: Storage> Shard<S> {
     pub(super) fn pages_to_scrub(&self) -> u64 {
         let earned = self
             .stored_page_count()
-            .saturating_mul(self.handle.periodic_ticks() - self.scrub.get().last_tick);
+            .saturating_mul(self.handle.periodic_ticks() - self.repairs.scrub.get().last_tick);
         earned
             .checked_div(self.options.scrub_period_ticks)
             .filter(|pages| *pages > 0)
@@ -47,6 +47,7 @@ impl<S: Storage> Shard<S> {
         // still cover everything.
         let generation = self.log.chunks().last().map_or(0, |chunk| chunk.generation.get());
         let first = self
+            .repairs
             .scrub
             .get()
             .next_page
@@ -64,7 +65,8 @@ impl<S: Storage> Shard<S> {
                 Err(error) => return Err(error.into()),
             }
         }
-        self.scrub
+        self.repairs
+            .scrub
             .set(ScrubProgress { next_page: next_page.or(Some(0)), last_tick: self.handle.periodic_ticks() });
         Ok(())
     }

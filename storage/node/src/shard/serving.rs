@@ -36,7 +36,7 @@ impl<S: Storage> Shard<S> {
     /// it materialises the page.
     async fn page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
         let (contained, store) = (self.applied_lsn(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
-        if self.cached_page(page, contained, upto).is_some() {
+        if self.reads.cached_page(page, contained, upto).is_some() {
             return None;
         }
         let _reading = store.read_guard();

@@ -55,7 +55,7 @@ impl<S: Storage> Shard<S> {
             for history in node.segments.borrow().values().map(|core| &core.control_state().history) {
                 known.entry(history.epoch()).or_insert_with(|| Arc::clone(history));
             }
-            if self.pending_writes.borrow().has_urgent_writes() {
+            if self.writes.pending.borrow().has_urgent_writes() {
                 earlier.retain(|epoch, _| !known.contains_key(epoch));
                 earlier.values().for_each(|history| put_history_item(&mut parts[0], history));
                 known.append(&mut earlier);

@@ -51,7 +51,7 @@ impl<S: Storage> Shard<S> {
 
     pub(super) fn schedule_trim_if_useful(&self, core: &SegmentCore) {
         if self.trim_target_lsn(core).is_some() {
-            self.is_trim_due.set(true);
+            self.coalescing.request_trim();
             self.background_signal.set();
         }
     }
@@ -60,7 +60,7 @@ impl<S: Storage> Shard<S> {
     /// recycled like coalesced ones.
     pub(super) async fn trim_tail_segments(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
-        if !self.is_trim_due.take() {
+        if !self.coalescing.take_trim_request() {
             return Ok(());
         }
         let shed: Vec<(SegmentId, Lsn)> = node
@@ -83,15 +83,15 @@ impl<S: Storage> Shard<S> {
         let store = Rc::clone(&node.store.borrow());
         match store.commit_staged(StagedUpdates::default(), &entries).await {
             Ok(()) => {
-                self.is_store_full.set(false);
+                self.disk_space.set_store_full(false);
                 self.log_store_commits().await;
                 self.notify_applied_lsns(shed);
                 self.drop_orphaned_staged_pages();
                 self.deliver_outgoing();
             }
             Err(StoreError::Full) => {
-                self.is_store_full.set(true);
-                self.is_trim_due.set(true);
+                self.disk_space.set_store_full(true);
+                self.coalescing.request_trim();
                 set_bare(&|id| store.is_log_only(id));
             }
             Err(StoreError::Lost(_)) => self.mark_store_lost(0),

@@ -1,5 +1,6 @@
 //! The write loop: receives messages, persists them all with one write and one flush, and sends the responses.
 
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::task::Poll;
 
@@ -10,17 +11,57 @@ use redoubt_protocol::{
     Rejected, RequestId, RestorePoint, SegmentCore, SegmentId, SegmentOutput,
 };
 
-use super::pending::CompletedWrite;
+use super::pending::{CompletedWrite, PendingWrites};
+use super::pressure::FillReport;
 use super::read_loop::ReadJob;
 use super::receiver::StagingJob;
 use super::{LOCAL_PEERS_ADDRESS, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::inbox::WriteMessages;
+use crate::log::position::LogGeneration;
 use crate::log::ring::MAX_REUSED_VEC_CAPACITY;
+use crate::signal::Signal;
 use crate::state::{put_history_item, put_segment_item};
 
+/// The state of the write loop: what it has to write, and whether the log has space for that.
+#[derive(Default)]
+pub(super) struct WriteState {
+    /// The records and state changes that are queued for the next log write.
+    pub(super) pending: RefCell<PendingWrites>,
+    pub(super) last_fill_report: Cell<FillReport>,
+    pending_creations: RefCell<Vec<PendingCreation>>,
+    signal: Signal,
+    is_waiting_for_space: Cell<bool>,
+    partial_batch_generation: Cell<Option<LogGeneration>>,
+    /// Set once the page stores' latest commits have been recorded in the log.
+    store_commit_logged_signal: Signal,
+}
+
+impl WriteState {
+    /// Wakes the write loop: a chunk has become free, or a repair has to be written.
+    pub(super) fn wake(&self) {
+        self.signal.set();
+    }
+
+    /// Whether the write loop is waiting for log space.
+    pub(super) fn is_waiting_for_space(&self) -> bool {
+        self.is_waiting_for_space.get()
+    }
+
+    /// Returns the generation of the oldest log chunk that may hold the start of a batch whose end has not been written
+    /// yet.
+    pub(super) fn partial_batch_generation(&self) -> Option<LogGeneration> {
+        self.partial_batch_generation.get()
+    }
+
+    /// Waits until the queued commits of the page stores have been recorded in the log, or the shard is closed.
+    pub(super) async fn wait_for_store_commits(&self) {
+        self.store_commit_logged_signal.wait().await;
+    }
+}
+
 /// A segment whose initial state is being written to the log.
-pub(super) struct PendingCreation {
+struct PendingCreation {
     create: CreateSegment,
     control: ControlState,
     requesters: Vec<Origin>,
@@ -30,16 +71,16 @@ impl<S: Storage> Shard<S> {
     /// Receives messages and persists their effects, until the handle is closed.
     pub(super) async fn write_loop(&self) -> Result<(), ShardError> {
         let (mut changes, mut completed) = (WriteMessages::default(), Vec::new());
-        self.partial_batch_generation.set(self.log.newest_generation());
+        self.writes.partial_batch_generation.set(self.log.newest_generation());
         loop {
             // While records wait for space, no more of them are fetched.
             let max_bytes =
-                if self.is_waiting_for_space.get() { 0 } else { self.bytes_left_to_fetch(&changes) };
+                if self.writes.is_waiting_for_space() { 0 } else { self.bytes_left_to_fetch(&changes) };
             // Wake up for messages, and also when space is freed or a repair has to be written. Control writes and
             // responses never wait for those.
             let is_open =
                 poll_fn(|context| match self.handle.poll_write_messages(context, max_bytes, &mut changes) {
-                    Poll::Pending => self.write_signal.poll_wait(context).map(|()| true),
+                    Poll::Pending => self.writes.signal.poll_wait(context).map(|()| true),
                     ready => ready,
                 });
             // Messages fetched during the last write are still written after the handle is closed.
@@ -58,8 +99,10 @@ impl<S: Storage> Shard<S> {
             self.report_log_fill();
             self.deliver_outgoing();
             let is_idle = self.handle.is_idle() && self.log.full_chunk_count() > 1
-                || is_tick && (self.hot_pages.borrow().has_materialised_pages() || self.pages_to_scrub() > 0);
-            if self.is_background_blocked.take() | self.is_waiting_for_space.get() | is_idle {
+                || is_tick
+                    && (self.coalescing.hot_pages.borrow().has_materialised_pages()
+                        || self.pages_to_scrub() > 0);
+            if self.coalescing.take_blocked() | self.writes.is_waiting_for_space() | is_idle {
                 self.background_signal.set();
             }
             if self.is_reclaim_due() || self.has_bulk_loaded_pages_to_store() {
@@ -69,7 +112,7 @@ impl<S: Storage> Shard<S> {
         }
         self.is_closed.set(true);
         self.background_signal.set();
-        self.store_commit_logged_signal.set();
+        self.writes.store_commit_logged_signal.set();
         Ok(())
     }
 
@@ -165,7 +208,7 @@ impl<S: Storage> Shard<S> {
             }
             // The segment is being created, so ignore the message; the sender will retry. A rejection would start a
             // replacement, which the segment would block once it exists.
-            _ if self.pending_creations.borrow().iter().any(|creation| creation.create.to == to) => {}
+            _ if self.writes.pending_creations.borrow().iter().any(|creation| creation.create.to == to) => {}
             message if message.is_to_segment() => self.reject_unknown_segment(from, to),
             _ => {}
         }
@@ -180,7 +223,7 @@ impl<S: Storage> Shard<S> {
     /// response, only once the segment's state is durable.
     fn create_segment(&self, from: Origin, create: CreateSegment) {
         let segment = create.to.segment;
-        let mut creating = self.pending_creations.borrow_mut();
+        let mut creating = self.writes.pending_creations.borrow_mut();
         if let Some(creation) = creating.iter_mut().find(|creation| creation.create.to.segment == segment) {
             creation.requesters.push(from);
             return;
@@ -210,13 +253,13 @@ impl<S: Storage> Shard<S> {
             return self.reject_unknown_segment(from, create.to);
         }
         let items = self.encode_control_items(slot, &RestorePoint::default(), &control);
-        self.pending_writes.borrow_mut().push_new_segment(slot, segment, items);
+        self.writes.pending.borrow_mut().push_new_segment(slot, segment, items);
         creating.push(PendingCreation { create, control, requesters: vec![from] });
     }
 
     /// Activates a new segment once its state is durable.
     fn finish_segment_creation(&self, slot: usize, segment: SegmentId) {
-        let mut creating = self.pending_creations.borrow_mut();
+        let mut creating = self.writes.pending_creations.borrow_mut();
         let at = creating.iter().position(|creation| creation.create.to.segment == segment);
         let creation = creating.swap_remove(at.expect("what was persisted was being created"));
         drop(creating);
@@ -236,7 +279,7 @@ impl<S: Storage> Shard<S> {
         while let Some(output) = core.poll_compact_output() {
             match output {
                 CompactOutput::PersistRecords { token, batch, positions } => {
-                    let mut pending = self.pending_writes.borrow_mut();
+                    let mut pending = self.writes.pending.borrow_mut();
                     pending.push_records(slot, address.segment, address.pg, token, batch, positions);
                 }
                 CompactOutput::Ack { to, ack } => {
@@ -252,20 +295,21 @@ impl<S: Storage> Shard<S> {
         let address = core.control_state().address;
         match output {
             SegmentOutput::PersistRecords { token, batch, positions } => self
-                .pending_writes
+                .writes
+                .pending
                 .borrow_mut()
                 .push_records(slot, address.segment, address.pg, token, batch, positions),
             SegmentOutput::PersistControl { token, control } => {
                 let items = self.encode_control_items(slot, &core.restore_point(), &control);
-                self.pending_writes.borrow_mut().push_control(slot, address.segment, token, items);
+                self.writes.pending.borrow_mut().push_control(slot, address.segment, token, items);
             }
             SegmentOutput::DiscardRecords { token } => {
-                self.pending_writes.borrow_mut().discard(slot, address.segment, token);
+                self.writes.pending.borrow_mut().discard(slot, address.segment, token);
             }
             SegmentOutput::HistoryInstalled { .. } => {
                 // Durable images never pass the persisted VDL, below which nothing is ever truncated, but cached pages
                 // may have.
-                self.page_cache.borrow_mut().retain(|_, _| false);
+                self.reads.clear_page_cache();
                 self.background_signal.set();
             }
             SegmentOutput::ServePage { to, read } => self.queue_read(ReadJob::Page { slot, to, read }),
@@ -327,15 +371,15 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(), ShardError> {
         // A chunk that was started from the reserve accepts records as soon as the reserve has been replenished.
         let is_reserve_whole = self.log.free_chunk_count() >= RESERVED_CHUNKS;
-        let may_go_on = !self.is_waiting_for_space.get()
+        let may_go_on = !self.writes.is_waiting_for_space()
             || is_reserve_whole
-            || self.pending_writes.borrow().has_urgent_writes();
+            || self.writes.pending.borrow().has_urgent_writes();
         if !may_go_on && !self.is_log_reserve_unlocked() && !self.try_start_next_chunk(false).await? {
             return Ok(());
         }
-        self.is_waiting_for_space.set(false);
-        while !self.pending_writes.borrow().is_empty() {
-            let mut load = self.pending_writes.borrow_mut().take();
+        self.writes.is_waiting_for_space.set(false);
+        while !self.writes.pending.borrow().is_empty() {
+            let mut load = self.writes.pending.borrow_mut().take();
             // A chunk that was started from the reserve is not for records, because the writes that free space must
             // still fit.
             let wanted = match self.log.free_chunk_count() {
@@ -359,13 +403,13 @@ impl<S: Storage> Shard<S> {
             if !load.is_partly_written
                 || completed.iter().any(|done| matches!(done, CompletedWrite::Records(..)))
             {
-                self.partial_batch_generation.set(self.log.newest_generation());
+                self.writes.partial_batch_generation.set(self.log.newest_generation());
             }
             let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_group_count() > 0);
-            self.pending_writes.borrow_mut().defer(load);
+            self.writes.pending.borrow_mut().defer(load);
             self.complete_writes(completed);
             if !is_done && (count == wanted && count > 0 || !self.try_start_next_chunk(is_urgent).await?) {
-                self.is_waiting_for_space.set(true);
+                self.writes.is_waiting_for_space.set(true);
                 break;
             }
         }
@@ -389,7 +433,7 @@ impl<S: Storage> Shard<S> {
                 CompletedWrite::StoreCommit(slot) => {
                     // These are written in node order, so the last node's completes them all.
                     if slot + 1 == self.nodes.len() {
-                        self.store_commit_logged_signal.set();
+                        self.writes.store_commit_logged_signal.set();
                     }
                     continue;
                 }
