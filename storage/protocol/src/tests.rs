@@ -15,6 +15,7 @@ mod recovery_tables;
 mod rng;
 mod scenarios;
 mod schedule;
+mod segment_harness;
 mod segment_tables;
 mod world;
 mod writer_tables;

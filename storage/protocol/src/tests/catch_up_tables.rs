@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 use redoubt_page::{Lsn, PageId, PgId};
 
-use super::segment_tables::{
+use super::segment_harness::{
     OTHER_SENDER, address, append, complete_flush, create_request, describe_outputs, segment,
 };
 use super::{lsn, six_members};

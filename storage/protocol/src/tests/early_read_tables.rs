@@ -3,7 +3,7 @@
 use redoubt_page::PageId;
 
 use super::lsn;
-use super::segment_tables::*;
+use super::segment_harness::*;
 use crate::injected_bugs::InjectedBug;
 use crate::message::ReadPage;
 use crate::segment::SegmentCore;

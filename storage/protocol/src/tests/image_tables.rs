@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use redoubt_page::{Lsn, MembershipEpoch, PageId};
 
-use super::segment_tables::*;
+use super::segment_harness::*;
 use super::{lsn, member};
 use crate::bytes::SharedBytes;
 use crate::control::ControlState;
