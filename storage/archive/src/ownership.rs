@@ -82,11 +82,7 @@ impl OwnedFolder {
                 }
                 OwnershipStep::SearchFolders => core.on_folders(list_owner_records(location)?),
                 OwnershipStep::ReadOwnerRecord(folder) => {
-                    owner = Store::open_if_exists(place(folder))?
-                        .as_ref()
-                        .map(OwnerObject::read)
-                        .transpose()?
-                        .unwrap_or_default();
+                    owner = read_owner_object(place(folder))?;
                     core.on_record(folder, owner.record.clone());
                 }
                 OwnershipStep::WriteOwnerRecord(folder, record) => {
@@ -100,19 +96,11 @@ impl OwnedFolder {
                         store.as_ref().map(|store| listing::load_catalog(store, owner.saved_listing));
                     (catalog, saved_listing) = listed.transpose()?.unwrap_or_default();
                     garbage_objects = owner.remove_fenced_objects(&mut catalog);
-                    let (newest_epoch, end_lsn) =
-                        (catalog.names().map(|name| name.epoch).max(), catalog.end_lsn());
-                    let prefix_match = match store.filter(|_| newest_epoch.is_some()) {
-                        None => LogPrefixMatch::Proven,
-                        Some(_) if !follower.is_durable(end_lsn) => LogPrefixMatch::Diverged,
-                        Some(store) if must_compare_records => {
-                            check_lineage(&store, &catalog, follower, commit_time)?
-                        }
-                        Some(_) => LogPrefixMatch::Plausible,
-                    };
+                    let prefix_match =
+                        match_log_prefix(store, &catalog, follower, must_compare_records, commit_time)?;
                     core.on_listing(FolderListing {
-                        newest_epoch,
-                        end_lsn,
+                        newest_epoch: catalog.names().map(|name| name.epoch).max(),
+                        end_lsn: catalog.end_lsn(),
                         prefix_match,
                         has_fenced_objects: !garbage_objects.is_empty(),
                     });
@@ -261,6 +249,11 @@ fn log_archive_abandoned(former: &Location, departure: FolderSwitchReason) {
     }
 }
 
+/// Reads a folder's `owner` object. Returns an empty one if the folder does not exist.
+fn read_owner_object(folder: Location) -> Result<OwnerObject> {
+    Ok(Store::open_if_exists(folder)?.as_ref().map(OwnerObject::read).transpose()?.unwrap_or_default())
+}
+
 fn list_owner_records(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
     let Some(store) = Store::open_if_exists(location.clone())? else { return Ok(Vec::new()) };
     let mut found = Vec::new();
@@ -272,6 +265,22 @@ fn list_owner_records(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
         }
     }
     Ok(found)
+}
+
+/// Determines whether a folder's archived log is a prefix of the volume's log. A missing or empty folder matches.
+fn match_log_prefix(
+    store: Option<Store>,
+    catalog: &Catalog,
+    follower: &LogFollower,
+    must_compare_records: bool,
+    commit_time: CommitTimeFn,
+) -> Result<LogPrefixMatch> {
+    match store.filter(|_| catalog.names().next().is_some()) {
+        None => Ok(LogPrefixMatch::Proven),
+        Some(_) if !follower.is_durable(catalog.end_lsn()) => Ok(LogPrefixMatch::Diverged),
+        Some(store) if must_compare_records => check_lineage(&store, catalog, follower, commit_time),
+        Some(_) => Ok(LogPrefixMatch::Plausible),
+    }
 }
 
 /// Checks whether the archive belongs to this volume's history, by comparing the archived log with the volume's, back

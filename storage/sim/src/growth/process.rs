@@ -316,25 +316,28 @@ impl World {
         stored.volume_epoch <= known.volume_epoch
     }
 
-    fn step_growth(&mut self, process: &mut Process) -> Result<(), String> {
-        let Some((writer, members)) = process.writer.as_mut().zip(process.membership_core.as_mut()) else {
-            return Ok(());
-        };
+    /// Decides at random whether the writer starts to add a protection group, and returns the state machine if so.
+    fn maybe_start_growth(&mut self, writer: &WriterCore) -> Option<AddGroupCore> {
         let permille = match self.are_faults_enabled() {
             true if self.now < self.fast_growth_until => 100,
             true => 8,
             false => 50 * u64::from(self.last_growth_tick < self.last_open_tick),
         };
-        if process.growth.is_none() && self.rng.chance_permille(permille) {
-            let (nodes, request) = (self.newest_nodes(), RequestId::new(self.rng.next()));
-            let growth = AddGroupCore::new(
-                &writer_layout(writer),
-                Arc::clone(writer.history()),
-                request,
-                nodes,
-                false,
-            );
-            process.growth = Some(with_injected_bug!(growth, self.bugs));
+        if !self.rng.chance_permille(permille) {
+            return None;
+        }
+        let (nodes, request) = (self.newest_nodes(), RequestId::new(self.rng.next()));
+        let growth =
+            AddGroupCore::new(&writer_layout(writer), Arc::clone(writer.history()), request, nodes, false);
+        Some(with_injected_bug!(growth, self.bugs))
+    }
+
+    fn step_growth(&mut self, process: &mut Process) -> Result<(), String> {
+        let Some((writer, members)) = process.writer.as_mut().zip(process.membership_core.as_mut()) else {
+            return Ok(());
+        };
+        if process.growth.is_none() {
+            process.growth = self.maybe_start_growth(writer);
         }
         let Some(growth) = process.growth.as_mut().filter(|_| !process.is_awaiting_store) else {
             return Ok(());
