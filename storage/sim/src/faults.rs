@@ -79,9 +79,10 @@ impl fmt::Display for Fault {
 #[derive(Clone, Debug)]
 pub struct FaultPlan {
     strength: BTreeMap<Fault, u64>,
-    /// Whether the logs are small enough to wrap around. Nodes do not yet send pages in place of records that they have
-    /// recycled, so a segment that lags by more than a log's capacity cannot catch up. These seeds therefore have no
-    /// faults that cause such a lag. Only these seeds have full disks, on which nodes free whatever they can.
+    /// Whether the logs are small enough to wrap around, so that nodes coalesce and recycle chunks throughout the run.
+    /// `from_seed` gives full disks only to these seeds, and limits them to `SMALL_LOG_FAULTS` or `SHARED_LOG_FAULTS`,
+    /// which do not keep a segment down while its peers' logs wrap. Scripts such as `away-for-a-round` cover that case,
+    /// in which the segment gets pages in place of the recycled records (`storage/protocol/CATCH_UP.md`).
     pub has_small_logs: bool,
     /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind by
     /// more than it contains, so their host may be killed while it wraps around.
