@@ -1,9 +1,9 @@
 //! The analyzer's state: its catalog and session access, and the stack of query levels.
 
-use crate::join::legacy_rules::UsingRules;
-use crate::params::Params;
+use crate::clauses::join::legacy_rules::UsingRules;
+use crate::expressions::params::Params;
+use crate::names::scope::Scope;
 use crate::query::{Cte, RangeTblEntry, WindowClause};
-use crate::scope::Scope;
 use redoubt_catalog::CatalogView;
 use redoubt_error::PgResult;
 use redoubt_functions::{Env, Oid};

@@ -18,7 +18,7 @@ mod rule;
 mod sql_syntax;
 mod xml;
 
-use crate::ddl_expr::TableShape;
+use crate::expressions::ddl_expr::TableShape;
 use crate::query::{Expr, Query};
 use names::DeparseScope;
 use redoubt_catalog::CatalogView;

@@ -8,15 +8,15 @@ use redoubt_error::PgError;
 use redoubt_functions::{Oid, TupleDesc};
 use std::sync::Arc;
 
-pub use crate::attribute_kind::AttributeKind;
-pub use crate::conflict::ConflictTarget;
-pub use crate::group_by::OriginalGroupBy;
+pub use crate::clauses::conflict::ConflictTarget;
+pub use crate::clauses::group_by::OriginalGroupBy;
+pub use crate::clauses::returning::ReturningRelation;
+pub use crate::clauses::search_cycle::OriginalCte;
+pub use crate::names::attribute_kind::AttributeKind;
 pub use crate::query_expr::*;
 pub use crate::query_window::*;
-pub use crate::returning::ReturningRelation;
+pub use crate::relations::row_security::{CheckedRow, PolicyCheck};
 pub use crate::rewrite::RuleQueries;
-pub use crate::row_security::{CheckedRow, PolicyCheck};
-pub use crate::search_cycle::OriginalCte;
 pub use redoubt_sql::tree::MatchKind;
 
 /// The type of a statement.

@@ -144,7 +144,7 @@ fn collect_node_references(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
         call.clear_defaults();
     }
     // A child row converted to its parent's type follows the parent's current columns, so it depends on none of them.
-    if let Some(row) = crate::parent_row::parent_conversion_input(node) {
+    if let Some(row) = crate::types::parent_row::parent_conversion_input(node) {
         *node = Expr::Relabel { arg: Box::new(row.clone()), ty: node.ty(), explicit: true };
     }
     let node = &*node;

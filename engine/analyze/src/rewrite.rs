@@ -6,9 +6,9 @@
 pub(crate) mod action;
 
 use crate::analyzer::Analyzer;
-use crate::partial_assignment::merge_assignments;
 use crate::query::{CommandType, Expr, Query, RteKind};
-use crate::updatable_view::{has_instead_trigger, not_updatable_error};
+use crate::relations::updatable_view::{has_instead_trigger, not_updatable_error};
+use crate::statements::partial_assignment::merge_assignments;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
@@ -222,9 +222,9 @@ impl Analyzer<'_> {
         if let Some(conflict) = &mut query.on_conflict {
             self.choose_arbiters(conflict, relation)?;
         }
-        crate::returning::sync_old_and_new_columns(&mut query);
+        crate::clauses::returning::sync_old_and_new_columns(&mut query);
         if query.command == CommandType::Merge {
-            crate::merge::finish_merge(&mut query);
+            crate::statements::merge::finish_merge(&mut query);
         }
         if relation.kind == 'v' && query.command != CommandType::Insert {
             self.prepare_instead_triggers(&mut query, relation)?;
@@ -264,10 +264,10 @@ impl Analyzer<'_> {
                     return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
                 }
                 let product = match action {
-                    crate::rule::RuleAction::Notify { channel, payload } => {
+                    crate::relations::rule::RuleAction::Notify { channel, payload } => {
                         self.make_notify_query(&channel, payload)?
                     }
-                    crate::rule::RuleAction::Query(mut action) => {
+                    crate::relations::rule::RuleAction::Query(mut action) => {
                         self.rewrite_ctes(&mut action, state)?;
                         self.rewrite_rule_action(*action, rule.condition.as_ref(), query, relation)?
                     }
@@ -329,8 +329,8 @@ pub(crate) fn not_supported_error(message: impl Into<String>) -> PgError {
 }
 
 fn query_without_rows() -> Query {
-    let mut query = crate::setop::empty_query();
-    add_qual(&mut query, crate::coerce::make_const(Datum::Bool(false), types::BOOL));
+    let mut query = crate::statements::setop::empty_query();
+    add_qual(&mut query, crate::types::coerce::make_const(Datum::Bool(false), types::BOOL));
     query
 }
 

@@ -12,7 +12,7 @@ mod refresh;
 
 use crate::analyzer::Analyzer;
 use crate::query::{Expr, Query, RteKind, Var};
-use crate::statement::AnalyzeContext;
+use crate::statements::statement::AnalyzeContext;
 use crate::visit;
 use redoubt_catalog::CatalogView;
 use redoubt_catalog::ddl::{ObjectAddress, class};

@@ -3,13 +3,13 @@
 
 use super::{DeparseContext, Printer, deparse_expr, deparse_query};
 use crate::ParseExprKind;
-use crate::ddl_expr::{TableShape, analyze_expression};
-use crate::domain::{domain_value_table, uppercase_value_keyword};
-use crate::params::Params;
+use crate::expressions::ddl_expr::{TableShape, analyze_expression};
+use crate::expressions::domain::{domain_value_table, uppercase_value_keyword};
+use crate::expressions::params::Params;
 use crate::query::{CallForm, Expr, Query};
-use crate::statement::{AnalyzeContext, analyze_to_resolve_names};
+use crate::relations::view::PG_CATALOG_NAMESPACE;
+use crate::statements::statement::{AnalyzeContext, analyze_to_resolve_names};
 use crate::stored::StoredBound;
-use crate::view::PG_CATALOG_NAMESPACE;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_catalog::{Index, IndexColumn, Relation};

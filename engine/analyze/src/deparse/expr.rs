@@ -39,19 +39,13 @@ impl Printer<'_> {
             Expr::ArrayCoerce { arg, element, ty } => self.print_coercion(
                 arg,
                 *ty,
-                !crate::ddl_expr::is_implicit_element_cast(element),
+                !crate::expressions::ddl_expr::is_implicit_element_cast(element),
                 expr,
                 show_implicit,
             ),
             Expr::And(args) => self.print_bool_expr(args, " AND ", expr),
             Expr::Or(args) => self.print_bool_expr(args, " OR ", expr),
-            Expr::Not(arg) => {
-                self.print_open_paren();
-                self.print_text("NOT ");
-                self.print_operand(arg, false, expr)?;
-                self.print_close_paren();
-                Ok(())
-            }
+            Expr::Not(arg) => self.print_not(arg, expr),
             Expr::IsNull { arg, negated, row } => self.print_null_test(arg, *negated, *row, expr),
             Expr::BooleanTest { arg, value, negated } => self.print_boolean_test(arg, *value, *negated, expr),
             Expr::Distinct { equality, negated } => self.print_distinct(equality, *negated, expr),
@@ -62,7 +56,7 @@ impl Printer<'_> {
                 Ok(())
             }
             Expr::Case { arg, whens, otherwise, .. } => {
-                match crate::parent_row::parent_conversion_input(expr) {
+                match crate::types::parent_row::parent_conversion_input(expr) {
                     Some(row) => self.print_coercion(row, expr.ty(), true, expr, true),
                     None => self.print_case(arg.as_deref(), whens, otherwise),
                 }
@@ -98,6 +92,14 @@ impl Printer<'_> {
             }
             Expr::Collate { arg, collation, .. } => self.print_collate(arg, *collation, expr, show_implicit),
         }
+    }
+
+    fn print_not(&mut self, arg: &Expr, parent: &Expr) -> PgResult<()> {
+        self.print_open_paren();
+        self.print_text("NOT ");
+        self.print_operand(arg, false, parent)?;
+        self.print_close_paren();
+        Ok(())
     }
 
     fn print_collate(

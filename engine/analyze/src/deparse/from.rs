@@ -2,7 +2,7 @@
 
 use super::query::output_names;
 use super::{INDENT, INDENT_JOIN, INDENT_LIST, Printer};
-use crate::join::columns::join_columns;
+use crate::clauses::join::columns::join_columns;
 use crate::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};

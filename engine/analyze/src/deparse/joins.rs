@@ -11,7 +11,7 @@
 
 use super::Printer;
 use super::names::DeparseScope;
-use crate::join::columns::{
+use crate::clauses::join::columns::{
     JoinColumns, JoinValue, MatchStrictness, aliased_columns, implicit_cast_operand, join_columns,
 };
 use crate::query::{Expr, FromItem, Query};
@@ -105,7 +105,7 @@ impl JoinNames {
             .iter()
             .find(|(_, value)| value.matches(expr, levels_up, MatchStrictness::Exact))?;
         let namesakes = self.unqualified_columns.iter().filter(|(other, _)| other == name).count();
-        (namesakes == 1 && crate::scope::system_attno(name).is_none()).then_some(name)
+        (namesakes == 1 && crate::names::scope::system_attno(name).is_none()).then_some(name)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::constant::TypeLabel;
 use super::xml::{const_bool, const_datum};
 use super::{INDENT_LIST, Printer};
-use crate::ddl_expr::strip_implicit_casts;
+use crate::expressions::ddl_expr::strip_implicit_casts;
 use crate::query::{Call, Expr};
 use redoubt_error::PgResult;
 use redoubt_functions::sql_json::{self, JsonQueryArgs, PathClause, kind};

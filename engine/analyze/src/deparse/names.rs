@@ -2,9 +2,9 @@
 
 use super::joins::JoinNames;
 use super::{DeparseContext, Printer};
-use crate::ddl_expr::TableShape;
+use crate::clauses::returning::{self, ReturningRelation};
+use crate::expressions::ddl_expr::TableShape;
 use crate::query::{Expr, Query, RteKind, SortGroup, TargetEntry, Var, WindowClause};
-use crate::returning::{self, ReturningRelation};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult};

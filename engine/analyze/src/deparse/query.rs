@@ -1,7 +1,7 @@
 //! Deparsing of SELECT (ruleutils.c's `get_select_query_def`).
 
 use super::{INDENT, INDENT_LIST, Printer};
-use crate::group_by::GroupingItem;
+use crate::clauses::group_by::GroupingItem;
 use crate::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_version::Behavior;

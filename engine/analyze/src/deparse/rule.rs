@@ -2,12 +2,12 @@
 
 use super::names::DeparseScope;
 use super::{DeparseContext, INDENT, Printer};
-use crate::conflict::ConflictTarget;
+use crate::clauses::conflict::ConflictTarget;
 use crate::query::*;
+use crate::relations::rule::{EMPTY_EV_QUAL, Rule, RuleAction};
 use crate::rewrite::event_keyword;
-use crate::rule::{EMPTY_EV_QUAL, Rule, RuleAction};
+use crate::statements::update::as_multi_assign_subquery;
 use crate::stored::{self, TreeKind};
-use crate::update::as_multi_assign_subquery;
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgRewrite;
@@ -31,7 +31,11 @@ impl DeparseContext<'_> {
             return Ok(format!("{head} DO INSTEAD {}", self.view_definition(relation)?));
         }
         let (condition, actions) = self.deparse_condition_and_actions(
-            &Rule::read(row, relation, self.analyze_context(&[crate::view::PG_CATALOG_NAMESPACE]))?,
+            &Rule::read(
+                row,
+                relation,
+                self.analyze_context(&[crate::relations::view::PG_CATALOG_NAMESPACE]),
+            )?,
             relation,
         )?;
         let condition = condition.map_or_else(String::new, |text| format!("\n   WHERE {text}"));
@@ -142,7 +146,8 @@ impl Printer<'_> {
         self.print_keyword(" RETURNING", -INDENT, INDENT, 1);
         let aliases =
             Vec::from_iter([ReturningRelation::Old, ReturningRelation::New].into_iter().filter_map(|row| {
-                let alias = &query.rtable[crate::returning::find_returning_entry(&query.rtable, row)?].alias;
+                let alias =
+                    &query.rtable[crate::clauses::returning::find_returning_entry(&query.rtable, row)?].alias;
                 (&**alias != row.name())
                     .then(|| format!("{} AS {}", row.name().to_uppercase(), quote_identifier(alias)))
             }));
@@ -290,7 +295,7 @@ impl Printer<'_> {
             self.print_list(together, |p, target| p.print_assigned_column(target, table))?;
             self.print_text(") = (");
             // The query level that wraps the subquery's columns into one value is not printed.
-            self.scopes.push(self.build_scope(&crate::setop::empty_query()));
+            self.scopes.push(self.build_scope(&crate::statements::setop::empty_query()));
             self.print_query(select, None, false)?;
             self.scopes.pop();
             self.print_text(")");

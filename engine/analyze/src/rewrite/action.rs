@@ -3,15 +3,15 @@
 
 use super::{add_qual, not_supported_error};
 use crate::analyzer::Analyzer;
-use crate::assign::column_type;
-use crate::coerce::make_const;
+use crate::clauses::returning::ReturningColumnMap;
+use crate::names::scope::{TABLEOID_ATTNO, make_var};
 use crate::query::{
     ColumnType, CommandType, Expr, FromItem, Position, Query, RangeTblEntry, RteKind, TargetEntry,
 };
-use crate::returning::ReturningColumnMap;
-use crate::rule::{NEW_RT_INDEX, references_old_and_new};
-use crate::scope::{TABLEOID_ATTNO, make_var};
-use crate::updatable_view::{row_type, substitute_view_column};
+use crate::relations::rule::{NEW_RT_INDEX, references_old_and_new};
+use crate::relations::updatable_view::{row_type, substitute_view_column};
+use crate::statements::assign::column_type;
+use crate::types::coerce::make_const;
 use crate::visit;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
@@ -169,7 +169,7 @@ impl Analyzer<'_> {
         let args = [channel, payload.as_deref().unwrap_or_default()]
             .map(|text| make_const(Datum::text(text), types::TEXT));
         let expr = Expr::Call(Box::new(self.make_call(&*self.require_proc(PG_NOTIFY_OID)?, args.into())));
-        let mut query = crate::setop::empty_query();
+        let mut query = crate::statements::setop::empty_query();
         query.target_list.push(TargetEntry {
             expr,
             name: "pg_notify".into(),
@@ -255,7 +255,8 @@ fn check_action_joinable(host: &Query, statement: &Query, depth: usize) -> PgRes
 fn check_multiple_assignments(host: &Query, rows: &OldNewReplacements, above: usize) -> PgResult<()> {
     let reads_part = visit::any_node_in_query(host, &mut |node, depth| match node {
         Expr::Var(var) if var.levels_up == depth + above && var.rt == NEW_RT_INDEX && var.attno > 0 => {
-            crate::update::as_multi_assign_subquery(&rows.new_values[var.attno as usize - 1]).is_some()
+            crate::statements::update::as_multi_assign_subquery(&rows.new_values[var.attno as usize - 1])
+                .is_some()
         }
         _ => false,
     });

@@ -7,10 +7,10 @@
 use super::codec::{Node, Reader, StoredFields, Writer};
 use super::range_table::{StoredEntry, StoredRteKind};
 use super::{RangeBoundValue, StoredBound};
-use crate::conflict::InferenceElement;
-use crate::group_by::GroupingItem;
+use crate::clauses::conflict::InferenceElement;
+use crate::clauses::group_by::GroupingItem;
 use crate::query::*;
-use crate::rule::RuleAction;
+use crate::relations::rule::RuleAction;
 use redoubt_error::PgResult;
 
 macro_rules! structs {

@@ -6,9 +6,9 @@
 
 use super::codec::{Node, Reader, StoredFields, Writer};
 use crate::analyzer::Analyzer;
-use crate::assign::column_type;
-use crate::join::columns::join_columns;
+use crate::clauses::join::columns::join_columns;
 use crate::query::*;
+use crate::statements::assign::column_type;
 use crate::visit;
 use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::{PgError, PgResult};
@@ -293,8 +293,8 @@ impl Analyzer<'_> {
             }
         }
         restore_joins(query, &origins);
-        crate::returning::sync_old_and_new_columns(query);
-        crate::column_compression::refresh_column_names(query);
+        crate::clauses::returning::sync_old_and_new_columns(query);
+        crate::expressions::column_compression::refresh_column_names(query);
         if let Some(conflict) = &mut query.on_conflict
             && let Some(target) = &conflict.target
             && let Some(constraint) = self.catalog.constraint_by_oid(target.constraint)?

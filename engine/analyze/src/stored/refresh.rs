@@ -2,10 +2,10 @@
 
 use super::codec::{Node, Reader, StoredFields, Writer};
 use crate::analyzer::Analyzer;
-use crate::assign::column_type;
-use crate::coerce::{CoercionContext, make_const};
 use crate::properties::{FunctionProperties, Volatility};
 use crate::query::{Call, CallForm, ColumnType, Expr};
+use crate::statements::assign::column_type;
+use crate::types::coerce::{CoercionContext, make_const};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, types};
 
@@ -67,7 +67,7 @@ impl Analyzer<'_> {
     fn refresh_call(&mut self, call: &mut Call) -> PgResult<()> {
         // SQL/XML and SQL/JSON calls have no catalog entry.
         if call.proc_oid == 0 {
-            call.function = crate::json::foldable_function(&call.name);
+            call.function = crate::expressions::json::foldable_function(&call.name);
             return Ok(());
         }
         let proc = self.require_proc(call.proc_oid)?;
@@ -89,7 +89,7 @@ impl Analyzer<'_> {
     }
 
     fn refresh_node(&mut self, expr: &mut Expr) -> PgResult<()> {
-        if let Some(row) = crate::parent_row::parent_conversion_input(expr)
+        if let Some(row) = crate::types::parent_row::parent_conversion_input(expr)
             && self.row_type_descends_from(row.ty().type_oid, expr.ty().type_oid)?
         {
             *expr = self.convert_to_parent_row(row.clone(), expr.ty().type_oid)?;

@@ -1,0 +1,188 @@
+//! The columns of the joins in a finished query tree.
+//!
+//! A query tree has no references to joins. In place of a column merged by USING, it contains the column's value: one
+//! side, possibly cast to the common type, or the COALESCE of both. This module reconstructs those values, so that the
+//! deparser can recognize them.
+
+use crate::expressions::ddl_expr::is_implicit_element_cast;
+use crate::query::{CallForm, ColumnType, Expr, FromItem, JoinKind, Query};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The definition of a FROM item's column.
+#[derive(Clone)]
+pub(crate) enum JoinValue {
+    /// A column of a range-table entry that is not a join.
+    Column { rt: usize, attno: i16, ty: ColumnType },
+    /// A column that USING or NATURAL has merged.
+    Merged(Rc<MergedColumn>),
+}
+
+/// The two columns that a join merges, and their common type.
+pub(crate) struct MergedColumn {
+    kind: JoinKind,
+    left: JoinValue,
+    right: JoinValue,
+    ty: ColumnType,
+}
+
+/// The names and values of a FROM item's columns, in order.
+pub(crate) type JoinColumns = Vec<(Arc<str>, JoinValue)>;
+
+/// How strictly an expression must match the definition of a column merged by JOIN ... USING.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MatchStrictness {
+    /// The expression must be exactly what the analyzer produces for the column's name.
+    Exact,
+    /// The expression may lack a cast, and may read either side of an inner join. Trees stored by earlier releases
+    /// contain such expressions.
+    Loose,
+}
+
+/// Whether one side's USING column already has the merged column's type and modifier, and so needs no cast.
+pub(super) fn needs_no_cast(side: ColumnType, merged: ColumnType) -> bool {
+    (side.type_oid, side.typmod) == (merged.type_oid, merged.typmod)
+}
+
+/// Whether an inner join takes a USING column from its right side. It does so if the left column needs a cast to the
+/// common type and the right one does not.
+pub(super) fn inner_join_takes_right(left: ColumnType, right: ColumnType, merged: ColumnType) -> bool {
+    !needs_no_cast(left, merged) && needs_no_cast(right, merged)
+}
+
+/// The operand of an implicit cast, or `None` if `expr` is not one.
+pub(crate) fn implicit_cast_operand(expr: &Expr) -> Option<&Expr> {
+    match expr {
+        Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {
+            Some(arg)
+        }
+        Expr::ArrayCoerce { arg, element, .. } if is_implicit_element_cast(element) => Some(arg),
+        Expr::Call(call) if call.form == CallForm::ImplicitCast => call.args.first(),
+        _ => None,
+    }
+}
+
+impl JoinValue {
+    pub(crate) fn ty(&self) -> ColumnType {
+        match self {
+            JoinValue::Column { ty, .. } => *ty,
+            JoinValue::Merged(merged) => merged.ty,
+        }
+    }
+
+    /// The range-table index and attribute number of the column that primarily supplies the value.
+    pub(crate) fn source_column(&self) -> (usize, i16) {
+        match self {
+            JoinValue::Column { rt, attno, .. } => (*rt, *attno),
+            JoinValue::Merged(merged) => merged.primary_side().source_column(),
+        }
+    }
+
+    /// Whether this value is the given column, or a USING column that is merged from it.
+    pub(crate) fn includes_column(&self, column: (usize, i16)) -> bool {
+        match self {
+            JoinValue::Column { rt, attno, .. } => (*rt, *attno) == column,
+            JoinValue::Merged(merged) => {
+                merged.left.includes_column(column) || merged.right.includes_column(column)
+            }
+        }
+    }
+
+    /// Whether `expr` matches this value. The expression is `levels` subquery levels below the join's query.
+    pub(crate) fn matches(&self, expr: &Expr, levels: usize, agreement: MatchStrictness) -> bool {
+        let merged = match self {
+            JoinValue::Column { rt, attno, .. } => {
+                return matches!(expr, Expr::Var(var) if (var.rt, var.attno, var.levels_up) == (*rt, *attno, levels));
+            }
+            JoinValue::Merged(merged) => merged,
+        };
+        let is_side = |side, expr| merged.matches_side(side, expr, levels, agreement);
+        match (merged.kind, expr) {
+            (JoinKind::Full, Expr::Coalesce { args, .. }) => {
+                matches!(args.as_slice(), [left, right] if is_side(&merged.left, left) && is_side(&merged.right, right))
+            }
+            (JoinKind::Full, _) => false,
+            (JoinKind::Inner, _) if agreement == MatchStrictness::Loose => {
+                is_side(&merged.left, expr) || is_side(&merged.right, expr)
+            }
+            _ => is_side(merged.primary_side(), expr),
+        }
+    }
+}
+
+impl MergedColumn {
+    /// The join side that supplies the merged column's value. In a full join, the other side supplies it where this one
+    /// is NULL.
+    fn primary_side(&self) -> &JoinValue {
+        match self.kind {
+            JoinKind::Inner if inner_join_takes_right(self.left.ty(), self.right.ty(), self.ty) => {
+                &self.right
+            }
+            JoinKind::Right => &self.right,
+            JoinKind::Inner | JoinKind::Left | JoinKind::Full => &self.left,
+        }
+    }
+
+    /// Whether `expr` matches the given side, cast to the common type if necessary.
+    fn matches_side(&self, side: &JoinValue, expr: &Expr, levels: usize, agreement: MatchStrictness) -> bool {
+        if needs_no_cast(side.ty(), self.ty) {
+            return side.matches(expr, levels, agreement);
+        }
+        let Some(mut operand) = implicit_cast_operand(expr).filter(|_| needs_no_cast(expr.ty(), self.ty))
+        else {
+            return agreement == MatchStrictness::Loose && side.matches(expr, levels, agreement);
+        };
+        // A cast from a domain can take two steps.
+        while operand.ty().type_oid != side.ty().type_oid
+            && let Some(inner) = implicit_cast_operand(operand)
+        {
+            operand = inner;
+        }
+        side.matches(operand, levels, agreement)
+    }
+}
+
+/// The columns of a FROM item. A join's columns take their names from its sides, with the merged columns first.
+pub(crate) fn join_columns(item: &FromItem, query: &Query) -> JoinColumns {
+    match item {
+        FromItem::Rte(rt) => {
+            let column = |(index, name, ty): (usize, &Arc<str>, ColumnType)| {
+                let attno = i16::try_from(index + 1).unwrap_or(i16::MAX);
+                (name.clone(), JoinValue::Column { rt: *rt, attno, ty })
+            };
+            crate::names::scope::live_columns(&query.rtable[*rt]).map(column).collect()
+        }
+        FromItem::Join { kind, left, right, using, rt, .. } => {
+            let (mut left, mut right) = (aliased_columns(left, query), aliased_columns(right, query));
+            let mut columns = Vec::with_capacity(left.len() + right.len());
+            for (name, ty) in using.iter().zip(&query.rtable[*rt].columns) {
+                let (Some(left), Some(right)) =
+                    (remove_column(&mut left, name), remove_column(&mut right, name))
+                else {
+                    continue;
+                };
+                let merged = MergedColumn { kind: *kind, left, right, ty: *ty };
+                columns.push((name.clone(), JoinValue::Merged(Rc::new(merged))));
+            }
+            columns.append(&mut left);
+            columns.append(&mut right);
+            columns
+        }
+    }
+}
+
+/// The columns of a FROM item, under the names that its alias gives them.
+pub(crate) fn aliased_columns(item: &FromItem, query: &Query) -> JoinColumns {
+    let mut columns = join_columns(item, query);
+    if let FromItem::Join { rt, .. } = item {
+        for ((name, _), alias) in columns.iter_mut().zip(&query.rtable[*rt].column_names) {
+            *name = alias.clone();
+        }
+    }
+    columns
+}
+
+fn remove_column(columns: &mut JoinColumns, name: &Arc<str>) -> Option<JoinValue> {
+    let index = columns.iter().position(|(column, _)| column == name)?;
+    Some(columns.remove(index).1)
+}

@@ -1,0 +1,7 @@
+//! Resolution of the names of relations and columns.
+
+pub(crate) mod attribute_kind;
+pub(crate) mod relation;
+pub(crate) mod replica_status;
+pub(crate) mod scope;
+pub(crate) mod suggest;

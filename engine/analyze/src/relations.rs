@@ -1,0 +1,7 @@
+//! What a relation's definition adds to a query: views, rules, row security and virtual columns.
+
+pub(crate) mod row_security;
+pub(crate) mod rule;
+pub(crate) mod updatable_view;
+pub(crate) mod view;
+pub(crate) mod virtual_columns;
