@@ -5,6 +5,7 @@ mod freeze;
 pub(crate) use freeze::{AdvisoryLockFreeze, MovedLock};
 
 use crate::functions::{FunctionTable, session_functions};
+use crate::instance::Instance;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum};
 use redoubt_statement::env::StatementEnv;
@@ -17,22 +18,22 @@ type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
-    "pg_advisory_lock_int8": |env, _, args| lock(env, args, EXCLUSIVE, true);
-    "pg_advisory_lock_int4": |env, _, args| lock(env, args, EXCLUSIVE, true);
-    "pg_advisory_lock_shared_int8": |env, _, args| lock(env, args, SHARED, true);
-    "pg_advisory_lock_shared_int4": |env, _, args| lock(env, args, SHARED, true);
-    "pg_advisory_xact_lock_int8": |env, _, args| lock(env, args, EXCLUSIVE, false);
-    "pg_advisory_xact_lock_int4": |env, _, args| lock(env, args, EXCLUSIVE, false);
-    "pg_advisory_xact_lock_shared_int8": |env, _, args| lock(env, args, SHARED, false);
-    "pg_advisory_xact_lock_shared_int4": |env, _, args| lock(env, args, SHARED, false);
-    "pg_try_advisory_lock_int8": |env, _, args| try_lock(env, args, EXCLUSIVE, true);
-    "pg_try_advisory_lock_int4": |env, _, args| try_lock(env, args, EXCLUSIVE, true);
-    "pg_try_advisory_lock_shared_int8": |env, _, args| try_lock(env, args, SHARED, true);
-    "pg_try_advisory_lock_shared_int4": |env, _, args| try_lock(env, args, SHARED, true);
-    "pg_try_advisory_xact_lock_int8": |env, _, args| try_lock(env, args, EXCLUSIVE, false);
-    "pg_try_advisory_xact_lock_int4": |env, _, args| try_lock(env, args, EXCLUSIVE, false);
-    "pg_try_advisory_xact_lock_shared_int8": |env, _, args| try_lock(env, args, SHARED, false);
-    "pg_try_advisory_xact_lock_shared_int4": |env, _, args| try_lock(env, args, SHARED, false);
+    "pg_advisory_lock_int8"(&Instance): |instance, env, _, args| lock(instance, env, args, EXCLUSIVE, true);
+    "pg_advisory_lock_int4"(&Instance): |instance, env, _, args| lock(instance, env, args, EXCLUSIVE, true);
+    "pg_advisory_lock_shared_int8"(&Instance): |instance, env, _, args| lock(instance, env, args, SHARED, true);
+    "pg_advisory_lock_shared_int4"(&Instance): |instance, env, _, args| lock(instance, env, args, SHARED, true);
+    "pg_advisory_xact_lock_int8"(&Instance): |instance, env, _, args| lock(instance, env, args, EXCLUSIVE, false);
+    "pg_advisory_xact_lock_int4"(&Instance): |instance, env, _, args| lock(instance, env, args, EXCLUSIVE, false);
+    "pg_advisory_xact_lock_shared_int8"(&Instance): |instance, env, _, args| lock(instance, env, args, SHARED, false);
+    "pg_advisory_xact_lock_shared_int4"(&Instance): |instance, env, _, args| lock(instance, env, args, SHARED, false);
+    "pg_try_advisory_lock_int8"(&Instance): |instance, env, _, args| try_lock(instance, env, args, EXCLUSIVE, true);
+    "pg_try_advisory_lock_int4"(&Instance): |instance, env, _, args| try_lock(instance, env, args, EXCLUSIVE, true);
+    "pg_try_advisory_lock_shared_int8"(&Instance): |instance, env, _, args| try_lock(instance, env, args, SHARED, true);
+    "pg_try_advisory_lock_shared_int4"(&Instance): |instance, env, _, args| try_lock(instance, env, args, SHARED, true);
+    "pg_try_advisory_xact_lock_int8"(&Instance): |instance, env, _, args| try_lock(instance, env, args, EXCLUSIVE, false);
+    "pg_try_advisory_xact_lock_int4"(&Instance): |instance, env, _, args| try_lock(instance, env, args, EXCLUSIVE, false);
+    "pg_try_advisory_xact_lock_shared_int8"(&Instance): |instance, env, _, args| try_lock(instance, env, args, SHARED, false);
+    "pg_try_advisory_xact_lock_shared_int4"(&Instance): |instance, env, _, args| try_lock(instance, env, args, SHARED, false);
     "pg_advisory_unlock_int8": |env, _, args| unlock(env, args, EXCLUSIVE);
     "pg_advisory_unlock_int4": |env, _, args| unlock(env, args, EXCLUSIVE);
     "pg_advisory_unlock_shared_int8": |env, _, args| unlock(env, args, SHARED);
@@ -54,6 +55,7 @@ fn advisory_lock_tag(env: &Env<'_>, args: &[Datum]) -> PgResult<LockTag> {
 }
 
 fn acquire(
+    instance: &Instance,
     env: &Env<'_>,
     args: &[Datum],
     mode: LockMode,
@@ -61,8 +63,7 @@ fn acquire(
     wait: LockWait,
 ) -> PgResult<LockOutcome> {
     let tag = advisory_lock_tag(env, args)?;
-    let (backend, freeze) =
-        (&env.session_info.backend, &crate::Session::from_tx(env.tx).instance.advisory_freeze);
+    let (backend, freeze) = (&env.session_info.backend, &instance.advisory_freeze);
     let locks = env.session_info.shared.engine.txns().locks();
     freeze.wait(backend)?;
     let outcome = match for_session {
@@ -78,13 +79,25 @@ fn acquire(
     thawed.map(|()| outcome)
 }
 
-fn lock(env: &Env<'_>, args: &[Datum], mode: LockMode, for_session: bool) -> PgResult<Datum> {
-    acquire(env, args, mode, for_session, LockWait::Block)?;
+fn lock(
+    instance: &Instance,
+    env: &Env<'_>,
+    args: &[Datum],
+    mode: LockMode,
+    for_session: bool,
+) -> PgResult<Datum> {
+    acquire(instance, env, args, mode, for_session, LockWait::Block)?;
     Ok(Datum::Void)
 }
 
-fn try_lock(env: &Env<'_>, args: &[Datum], mode: LockMode, for_session: bool) -> PgResult<Datum> {
-    let outcome = acquire(env, args, mode, for_session, LockWait::NoWait)?;
+fn try_lock(
+    instance: &Instance,
+    env: &Env<'_>,
+    args: &[Datum],
+    mode: LockMode,
+    for_session: bool,
+) -> PgResult<Datum> {
+    let outcome = acquire(instance, env, args, mode, for_session, LockWait::NoWait)?;
     Ok(Datum::Bool(outcome != LockOutcome::NotAvailable))
 }
 

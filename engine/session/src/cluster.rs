@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, io, types};
 use redoubt_page::Lsn;
 use redoubt_sql::tree::{LockMode, UtilityStatement};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::settings::Parameter;
+use redoubt_statement::settings::{Parameter, SessionSettings};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -184,11 +184,16 @@ pub trait Cluster: Send + Sync {
     fn wait(&self, goal: WaitCondition, timeout: Duration) -> bool;
 }
 
+/// Whether a session with these settings runs on a reader.
+pub(crate) fn in_recovery(settings: &SessionSettings) -> bool {
+    settings.bool(Parameter::InHotStandby)
+}
+
 impl Session {
     /// Whether this instance is a reader. After a promotion, the value changes when the session receives its next
     /// message.
     pub(crate) fn in_recovery(&self) -> bool {
-        self.settings.bool(Parameter::InHotStandby)
+        in_recovery(&self.settings)
     }
 
     /// Fails with `25006` on a reader.

@@ -5,7 +5,7 @@ use crate::functions::{
     SetFunctionTable, make_record, make_row, make_tuple_desc, project_declared_rows, rows_from_vec,
     session_sets,
 };
-use crate::session::Session;
+use crate::instance::Instance;
 use redoubt_error::PgResult;
 use redoubt_functions::{ArrayValue, CallContext, Datum, Rows, types};
 use redoubt_statement::env::StatementEnv;
@@ -83,9 +83,9 @@ pub struct ConfigurationFiles {
 }
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_hba_file_rules": pg_hba_file_rules;
-    "pg_ident_file_mappings": pg_ident_file_mappings;
-    "show_all_file_settings": show_all_file_settings;
+    "pg_hba_file_rules"(&Instance): pg_hba_file_rules;
+    "pg_ident_file_mappings"(&Instance): pg_ident_file_mappings;
+    "show_all_file_settings"(&Instance): show_all_file_settings;
 };
 
 type Env<'a> = StatementEnv<'a>;
@@ -106,54 +106,62 @@ fn file_name(env: &Env<'_>, place: &LineLocation, main: Parameter) -> Datum {
     Datum::text(place.included.as_ref().unwrap_or(&main).display().to_string())
 }
 
-fn pg_hba_file_rules(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn pg_hba_file_rules(
+    instance: &Instance,
+    env: &Env<'_>,
+    context: &Context<'_>,
+    _: &[Datum],
+) -> PgResult<Rows> {
     let mut number = 0;
-    let rows =
-        Session::from_tx(env.tx).instance.configuration_files().rules.into_iter().map(|(place, rule)| {
-            number += i32::from(rule.is_ok());
-            let of = |field: &dyn Fn(&AccessRule) -> Datum| rule.as_ref().map_or(Datum::Null, field);
-            make_record([
-                ("rule_number", types::INT4, of(&|_| Datum::Int4(number))),
-                ("file_name", types::TEXT, file_name(env, &place, Parameter::HbaFile)),
-                ("line_number", types::INT4, Datum::Int4(place.line)),
-                ("type", types::TEXT, of(&|rule| Datum::text(rule.kind))),
-                ("database", types::TEXT_ARRAY, of(&|rule| text_array(&rule.databases))),
-                ("user_name", types::TEXT_ARRAY, of(&|rule| text_array(&rule.users))),
-                ("address", types::TEXT, of(&|rule| text_or_null_datum(rule.address.as_ref()))),
-                ("netmask", types::TEXT, of(&|rule| text_or_null_datum(rule.netmask.as_ref()))),
-                ("auth_method", types::TEXT, of(&|rule| Datum::text(rule.method))),
-                (
-                    "options",
-                    types::TEXT_ARRAY,
-                    of(&|rule| if rule.options.is_empty() { Datum::Null } else { text_array(&rule.options) }),
-                ),
-                ("error", types::TEXT, text_or_null_datum(rule.as_ref().err())),
-            ])
-        });
+    let rows = instance.configuration_files().rules.into_iter().map(|(place, rule)| {
+        number += i32::from(rule.is_ok());
+        let of = |field: &dyn Fn(&AccessRule) -> Datum| rule.as_ref().map_or(Datum::Null, field);
+        make_record([
+            ("rule_number", types::INT4, of(&|_| Datum::Int4(number))),
+            ("file_name", types::TEXT, file_name(env, &place, Parameter::HbaFile)),
+            ("line_number", types::INT4, Datum::Int4(place.line)),
+            ("type", types::TEXT, of(&|rule| Datum::text(rule.kind))),
+            ("database", types::TEXT_ARRAY, of(&|rule| text_array(&rule.databases))),
+            ("user_name", types::TEXT_ARRAY, of(&|rule| text_array(&rule.users))),
+            ("address", types::TEXT, of(&|rule| text_or_null_datum(rule.address.as_ref()))),
+            ("netmask", types::TEXT, of(&|rule| text_or_null_datum(rule.netmask.as_ref()))),
+            ("auth_method", types::TEXT, of(&|rule| Datum::text(rule.method))),
+            (
+                "options",
+                types::TEXT_ARRAY,
+                of(&|rule| if rule.options.is_empty() { Datum::Null } else { text_array(&rule.options) }),
+            ),
+            ("error", types::TEXT, text_or_null_datum(rule.as_ref().err())),
+        ])
+    });
     project_declared_rows(env, context, rows.collect())
 }
 
-fn pg_ident_file_mappings(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn pg_ident_file_mappings(
+    instance: &Instance,
+    env: &Env<'_>,
+    context: &Context<'_>,
+    _: &[Datum],
+) -> PgResult<Rows> {
     let mut number = 0;
-    let rows =
-        Session::from_tx(env.tx).instance.configuration_files().mappings.into_iter().map(|(place, words)| {
-            number += i32::from(words.is_ok());
-            let word = |at: usize| text_or_null_datum(words.as_ref().ok().map(|words| &words[at]));
-            make_record([
-                ("map_number", types::INT4, if words.is_ok() { Datum::Int4(number) } else { Datum::Null }),
-                ("file_name", types::TEXT, file_name(env, &place, Parameter::IdentFile)),
-                ("line_number", types::INT4, Datum::Int4(place.line)),
-                ("map_name", types::TEXT, word(0)),
-                ("sys_name", types::TEXT, word(1)),
-                ("pg_username", types::TEXT, word(2)),
-                ("error", types::TEXT, text_or_null_datum(words.as_ref().err())),
-            ])
-        });
+    let rows = instance.configuration_files().mappings.into_iter().map(|(place, words)| {
+        number += i32::from(words.is_ok());
+        let word = |at: usize| text_or_null_datum(words.as_ref().ok().map(|words| &words[at]));
+        make_record([
+            ("map_number", types::INT4, if words.is_ok() { Datum::Int4(number) } else { Datum::Null }),
+            ("file_name", types::TEXT, file_name(env, &place, Parameter::IdentFile)),
+            ("line_number", types::INT4, Datum::Int4(place.line)),
+            ("map_name", types::TEXT, word(0)),
+            ("sys_name", types::TEXT, word(1)),
+            ("pg_username", types::TEXT, word(2)),
+            ("error", types::TEXT, text_or_null_datum(words.as_ref().err())),
+        ])
+    });
     project_declared_rows(env, context, rows.collect())
 }
 
 /// Returns the rows of `pg_file_settings`. If a parameter is set more than once, the last entry is applied.
-fn show_all_file_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn show_all_file_settings(instance: &Instance, _: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = make_tuple_desc(&[
         ("sourcefile", types::TEXT),
         ("sourceline", types::INT4),
@@ -163,7 +171,7 @@ fn show_all_file_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResu
         ("applied", types::BOOL),
         ("error", types::TEXT),
     ]);
-    let files = Session::from_tx(env.tx).instance.configuration_files();
+    let files = instance.configuration_files();
     let mut rows = Vec::with_capacity(files.settings.len());
     for (at, (path, setting)) in files.settings.iter().enumerate() {
         let (line, name, value, applied, error) = match setting {

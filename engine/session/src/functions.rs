@@ -1,7 +1,7 @@
 //! Built-in functions that need the session: the current user and database, settings, type names.
 //!
-//! Like all built-ins they are registered by C symbol. They reach their session through
-//! [`Env::as_any`](redoubt_functions::Env::as_any).
+//! Like all built-ins they are registered by C symbol. An entry of [`session_functions`] or [`session_sets`] says what
+//! its function takes besides the statement's environment.
 
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{
@@ -51,13 +51,20 @@ mod xml_mapping;
 pub(crate) use activity::{check_may_signal, may_see_sessions};
 pub(crate) use replication::make_record;
 
-/// Wraps session functions as entries of the table of built-ins.
+/// Wraps session functions as entries of the table of built-ins. An entry has one of three forms:
+///
+/// ```text
+/// "pg_sleep": sleep;                        // fn(&StatementEnv, &CallContext, &[Datum])
+/// "pg_reload_conf"(&Instance): reload;      // fn(&Instance, &StatementEnv, &CallContext, &[Datum])
+/// "nextval_oid"(&Session): nextval;         // fn(&Session, &StatementEnv, &CallContext, &[Datum])
+/// ```
 macro_rules! session_functions {
-    ($($symbol:literal: $function:expr;)*) => {
+    ($($symbol:literal $((&$first:ident))?: $function:expr;)*) => {
         &[$((
             $symbol,
             |context: &redoubt_functions::CallContext<'_>, args: &[redoubt_functions::Datum]| {
-                const FUNCTION: redoubt_statement::env::SessionFn = $function;
+                const FUNCTION: redoubt_statement::env::SessionFn =
+                    $crate::functions::supply_first_argument!($function $(, $first, redoubt_functions::Datum)?);
                 context.env.call_session_function(&FUNCTION, context, args)
             },
         )),*]
@@ -67,17 +74,47 @@ pub(crate) use session_functions;
 
 /// Like [`session_functions`], for set-returning functions.
 macro_rules! session_sets {
-    ($($symbol:literal: $function:expr;)*) => {
+    ($($symbol:literal $((&$first:ident))?: $function:expr;)*) => {
         &[$((
             $symbol,
             |context: &redoubt_functions::CallContext<'_>, args: &[redoubt_functions::Datum]| {
-                const FUNCTION: redoubt_statement::env::SessionSetFn = $function;
+                const FUNCTION: redoubt_statement::env::SessionSetFn =
+                    $crate::functions::supply_first_argument!($function $(, $first, redoubt_functions::Rows)?);
                 context.env.call_session_srf(&FUNCTION, context, args)
             },
         )),*]
     };
 }
 pub(crate) use session_sets;
+
+/// Adapts a function that takes `&Session` or `&Instance` first to the signature that a statement calls. The function
+/// is a constant, so the adapter calls it directly.
+macro_rules! supply_first_argument {
+    ($function:expr) => {
+        $function
+    };
+    ($function:expr, Session, $output:ty) => {
+        |env, context, args| {
+            const WITH_SESSION: $crate::functions::FunctionWith<$crate::Session, $output> = $function;
+            WITH_SESSION($crate::Session::from_tx(env.tx), env, context, args)
+        }
+    };
+    ($function:expr, Instance, $output:ty) => {
+        $crate::functions::supply_first_argument!(
+            |session, env, context, args| {
+                const WITH_INSTANCE: $crate::functions::FunctionWith<$crate::Instance, $output> = $function;
+                WITH_INSTANCE(&session.instance, env, context, args)
+            },
+            Session,
+            $output
+        )
+    };
+}
+pub(crate) use supply_first_argument;
+
+/// A built-in function that takes the session or the instance as its first argument.
+pub(crate) type FunctionWith<First, Output> =
+    fn(&First, &StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Output>;
 
 /// A table of related scalar functions, each with its C symbol.
 pub(crate) type FunctionTable = &'static [(&'static str, ScalarFn)];

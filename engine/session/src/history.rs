@@ -9,11 +9,11 @@ mod shape;
 pub use latencies::LatencyHistogram;
 pub use observation::{Observation, ObservedPlan, ObservedSession, ObservedStatement, Observer};
 
+use crate::Instance;
 use crate::activity::Activity;
 use crate::functions::{
     SetFunctionTable, make_row, make_tuple_desc, may_see_sessions, rows_from_vec, session_sets,
 };
-use crate::{Instance, Session};
 use redoubt_error::PgResult;
 use redoubt_functions::types::{INT4, INT8, OID, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, timestamp};
@@ -31,8 +31,8 @@ const SAMPLE_INTERVAL_US: i64 = 1_000_000;
 const MAX_PLANS: usize = 256;
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "redoubt_session_history": redoubt_session_history;
-    "redoubt_sampled_plan": sampled_plan;
+    "redoubt_session_history"(&Instance): redoubt_session_history;
+    "redoubt_sampled_plan"(&Instance): sampled_plan;
 };
 
 #[derive(Default)]
@@ -144,7 +144,12 @@ impl Instance {
     }
 }
 
-fn redoubt_session_history(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn redoubt_session_history(
+    instance: &Instance,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    _: &[Datum],
+) -> PgResult<Rows> {
     let desc = make_tuple_desc(&[
         ("sample_time", TIMESTAMPTZ),
         ("pid", INT4),
@@ -155,7 +160,7 @@ fn redoubt_session_history(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Dat
         ("query_id", INT8),
         ("query", TEXT),
     ]);
-    let history = Session::from_tx(env.tx).instance.history.lock();
+    let history = instance.history.lock();
     let (samples, texts) = (history.samples.clone(), history.texts.clone());
     drop(history);
     let mut visible = FxHashMap::default();
@@ -182,20 +187,18 @@ fn redoubt_session_history(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Dat
 
 /// `redoubt_sampled_plan`. It prints the stored plan rather than replanning, because planning another role's text would
 /// run that role's functions with the caller's privileges.
-fn sampled_plan(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn sampled_plan(
+    instance: &Instance,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Rows> {
     let wanted = HistoryKey {
         database: env.session_info.database,
         user: args[0].as_oid()?,
         query_id: args[1].as_int8()?,
     };
-    let found = Session::from_tx(env.tx)
-        .instance
-        .history
-        .lock()
-        .plans
-        .iter()
-        .find(|(known, _)| *known == wanted)
-        .cloned();
+    let found = instance.history.lock().plans.iter().find(|(known, _)| *known == wanted).cloned();
     let (Some((_, plan)), true) = (found, may_see_sessions(env, wanted.user)?) else {
         return Ok(rows_from_vec(Vec::new()));
     };

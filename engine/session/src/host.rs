@@ -39,7 +39,7 @@ impl Session {
         }
     }
 
-    /// Returns the session that owns a transaction context, for system functions.
+    /// Returns the session that owns a transaction context. Only the dispatch of system functions calls this.
     pub(crate) fn from_tx(tx: Transaction<'_>) -> &Session {
         (tx.host as &dyn Any).downcast_ref().expect("only sessions lend transactions")
     }

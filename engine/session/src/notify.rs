@@ -348,32 +348,41 @@ impl Notifications {
 }
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
-    "pg_notify": pg_notify;
-    "pg_notification_queue_usage": queue_usage;
+    "pg_notify"(&Session): pg_notify;
+    "pg_notification_queue_usage"(&Session): queue_usage;
 };
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_listening_channels": listening_channels;
+    "pg_listening_channels"(&Instance): listening_channels;
 };
 
 /// `pg_notify`, the function form of NOTIFY. A NULL argument is treated as an empty string.
-fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_notify(
+    session: &Session,
+    _: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let text = |arg: &Datum| match arg {
         Datum::Null => Ok(Arc::from("")),
         arg => arg.as_str().map(Arc::<str>::from),
     };
-    let session = Session::from_tx(env.tx);
     session.check_not_in_recovery("NOTIFY")?;
     session.notify_actions.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
     Ok(Datum::Void)
 }
 
-fn queue_usage(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Float8(Session::from_tx(env.tx).notify_queue_usage()))
+fn queue_usage(session: &Session, _: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(Datum::Float8(session.notify_queue_usage()))
 }
 
-fn listening_channels(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let channels = Session::from_tx(env.tx).instance.notifications.channels(env.session_info.backend.pid());
+fn listening_channels(
+    instance: &Instance,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    _: &[Datum],
+) -> PgResult<Rows> {
+    let channels = instance.notifications.channels(env.session_info.backend.pid());
     Ok(rows_from_vec(channels.into_iter().map(Datum::Text).collect()))
 }
 

@@ -379,7 +379,7 @@ impl PreparedStatement {
 }
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_prepared_statement": prepared_statements;
+    "pg_prepared_statement"(&Session): prepared_statements;
 };
 
 const COLUMNS: [(&str, Oid); 8] = [
@@ -393,10 +393,15 @@ const COLUMNS: [(&str, Oid); 8] = [
     ("custom_plans", types::INT8),
 ];
 
-fn prepared_statements(env: &StatementEnv<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn prepared_statements(
+    session: &Session,
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    _: &[Datum],
+) -> PgResult<Rows> {
     let desc = make_tuple_desc(&COLUMNS);
     // The unnamed statement is internal to the protocol and is not listed.
-    let prepared = Session::from_tx(env.tx).prepared.borrow();
+    let prepared = session.prepared.borrow();
     let mut named: Vec<_> = prepared.iter().filter(|(name, _)| !name.is_empty()).collect();
     named.sort_by_key(|(name, _)| *name);
     let rows = named.into_iter().map(|(name, prepared)| {

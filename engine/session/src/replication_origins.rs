@@ -18,17 +18,17 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
-    "pg_replication_origin_create": |env, _, args| Session::from_tx(env.tx).create_origin(&args[0]);
-    "pg_replication_origin_drop": |env, _, args| Session::from_tx(env.tx).drop_origin(&args[0]);
-    "pg_replication_origin_oid": |env, _, args| Ok(Session::from_tx(env.tx).find_origin(&args[0])?.map_or(Datum::Null, Datum::Oid));
-    "pg_replication_origin_advance": |env, _, args| Session::from_tx(env.tx).advance_origin(&args[0], lsn_argument(&args[1])?);
-    "pg_replication_origin_progress": |env, _, args| Session::from_tx(env.tx).origin_progress(Some(&args[0]));
-    "pg_replication_origin_session_setup": |env, _, args| Session::from_tx(env.tx).set_up_origin(&args[0]);
-    "pg_replication_origin_session_is_setup": |env, _, _| Ok(Datum::Bool(Session::from_tx(env.tx).replication_origin.borrow().is_some()));
-    "pg_replication_origin_session_progress": |env, _, _| Session::from_tx(env.tx).origin_progress(None);
-    "pg_replication_origin_session_reset": |env, _, _| Session::from_tx(env.tx).replication_origin.take().inspect(|_| env.session_info.backend.set_replication_origin(CommitOrigin::default())).map(|_| Datum::Void).ok_or_else(no_origin_set_up_error);
-    "pg_replication_origin_xact_setup": |env, _, args| Session::from_tx(env.tx).set_remote_commit(lsn_argument(&args[0])?, Some(timestamp_argument_us(&args[1])?)).ok_or_else(no_origin_set_up_error);
-    "pg_replication_origin_xact_reset": |env, _, _| Ok(Session::from_tx(env.tx).set_remote_commit(0, None).unwrap_or(Datum::Void));
+    "pg_replication_origin_create"(&Session): |session, _, _, args| session.create_origin(&args[0]);
+    "pg_replication_origin_drop"(&Session): |session, _, _, args| session.drop_origin(&args[0]);
+    "pg_replication_origin_oid"(&Session): |session, _, _, args| Ok(session.find_origin(&args[0])?.map_or(Datum::Null, Datum::Oid));
+    "pg_replication_origin_advance"(&Session): |session, _, _, args| session.advance_origin(&args[0], lsn_argument(&args[1])?);
+    "pg_replication_origin_progress"(&Session): |session, _, _, args| session.origin_progress(Some(&args[0]));
+    "pg_replication_origin_session_setup"(&Session): |session, _, _, args| session.set_up_origin(&args[0]);
+    "pg_replication_origin_session_is_setup"(&Session): |session, _, _, _| Ok(Datum::Bool(session.replication_origin.borrow().is_some()));
+    "pg_replication_origin_session_progress"(&Session): |session, _, _, _| session.origin_progress(None);
+    "pg_replication_origin_session_reset"(&Session): |session, env, _, _| session.replication_origin.take().inspect(|_| env.session_info.backend.set_replication_origin(CommitOrigin::default())).map(|_| Datum::Void).ok_or_else(no_origin_set_up_error);
+    "pg_replication_origin_xact_setup"(&Session): |session, _, _, args| session.set_remote_commit(lsn_argument(&args[0])?, Some(timestamp_argument_us(&args[1])?)).ok_or_else(no_origin_set_up_error);
+    "pg_replication_origin_xact_reset"(&Session): |session, _, _, _| Ok(session.set_remote_commit(0, None).unwrap_or(Datum::Void));
 };
 
 /// The origins that sessions have set up, each with its session's process ID.

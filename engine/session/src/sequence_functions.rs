@@ -20,17 +20,22 @@ use std::sync::{Arc, LazyLock};
 
 /// The sequence functions, by C symbol.
 pub(crate) const BUILTINS: &[(&str, ScalarFn)] = session_functions! {
-    "nextval_oid": nextval;
-    "currval_oid": currval;
-    "lastval": lastval;
-    "setval_oid": setval;
-    "setval3_oid": setval;
+    "nextval_oid"(&Session): nextval;
+    "currval_oid"(&Session): currval;
+    "lastval"(&Session): lastval;
+    "setval_oid"(&Session): setval;
+    "setval3_oid"(&Session): setval;
     "pg_sequence_last_value": last_value;
     "pg_get_sequence_data": sequence_data;
     "pg_sequence_parameters": pg_sequence_parameters;
 };
 
-fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn nextval(
+    session: &Session,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let sequence = open_sequence(env, args[0].as_oid()?)?;
     // For an identity column's sequence, the call has a second argument that SQL cannot supply, and no privilege is
     // needed.
@@ -40,7 +45,6 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     check_not_read_only(env, &sequence, "nextval()")?;
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = sequence_definition(&sequence)?;
-    let session = Session::from_tx(env.tx);
     let mut used = session.sequences.borrow_mut();
     let known = used.entry(sequence.oid, sequence.node);
     let value = if known.last_used_value != known.last_reserved_value {
@@ -64,11 +68,15 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     Ok(Datum::Int8(value))
 }
 
-fn currval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn currval(
+    session: &Session,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let sequence = open_sequence(env, args[0].as_oid()?)?;
     check_privileges(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current =
-        Session::from_tx(env.tx).sequences.borrow_mut().entry(sequence.oid, sequence.node).current_value;
+    let current = session.sequences.borrow_mut().entry(sequence.oid, sequence.node).current_value;
     current.map(Datum::Int8).ok_or_else(|| {
         not_yet_defined_error(format!(
             "currval of sequence \"{}\" is not yet defined in this session",
@@ -77,17 +85,17 @@ fn currval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     })
 }
 
-fn lastval(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn lastval(session: &Session, env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let undefined = || not_yet_defined_error("lastval is not yet defined in this session".into());
-    let last = Session::from_tx(env.tx).sequences.borrow().last_used_sequence.ok_or_else(undefined)?;
+    let last = session.sequences.borrow().last_used_sequence.ok_or_else(undefined)?;
     let sequence = env.catalog.relation_by_oid(last)?.ok_or_else(undefined)?;
     check_privileges(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = Session::from_tx(env.tx).sequences.borrow_mut().entry(last, sequence.node).current_value;
+    let current = session.sequences.borrow_mut().entry(last, sequence.node).current_value;
     current.map(Datum::Int8).ok_or_else(undefined)
 }
 
 /// `setval`. The optional third argument specifies whether the value counts as already returned.
-fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn setval(session: &Session, env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open_sequence(env, args[0].as_oid()?)?;
     let value = args[1].as_int8()?;
     let is_called = args.get(2).map_or(Ok(true), Datum::as_bool)?;
@@ -95,7 +103,6 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
     check_not_read_only(env, &sequence, "setval()")?;
     let sequence = env.scope.open_relation(sequence.oid, LockMode::RowExclusive)?;
     let definition = sequence_definition(&sequence)?;
-    let session = Session::from_tx(env.tx);
     let mut used = session.sequences.borrow_mut();
     let known = used.entry(sequence.oid, sequence.node);
     if !(definition.seqmin..=definition.seqmax).contains(&value) {

@@ -7,12 +7,12 @@ mod initial_copy;
 mod roles;
 mod worker;
 
+use crate::cluster::in_recovery;
 use crate::functions::{
     FunctionTable, SetFunctionTable, make_record, project_declared_row, project_declared_rows, rows_from_vec,
     session_functions, session_sets,
 };
 use crate::instance::Instance;
-use crate::session::Session;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use redoubt_catalog::rows::PgSubscription;
 use redoubt_commands::ddl::subscription;
@@ -31,15 +31,15 @@ use std::time::{Duration, Instant};
 const STACK_BYTES: usize = 16 << 20;
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
-    "pg_stat_get_subscription_stats": subscription_statistics;
-    "pg_stat_reset_subscription_stats": reset_subscription_statistics;
+    "pg_stat_get_subscription_stats"(&Instance): subscription_statistics;
+    "pg_stat_reset_subscription_stats"(&Instance): reset_subscription_statistics;
     "redoubt_mark_table_copied": mark_table_copied;
 };
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_subscription": pg_stat_get_subscription;
+    "pg_stat_get_subscription"(&Instance): pg_stat_get_subscription;
     "pg_show_replication_origin_status": origin_status_rows;
-    "redoubt_subscription_errors": last_errors;
+    "redoubt_subscription_errors"(&Instance): last_errors;
 };
 
 /// State shared by the launcher, the workers and the views.
@@ -237,11 +237,11 @@ fn is_selected(argument: &Datum, subscription: Oid) -> bool {
     !matches!(argument, Datum::Oid(other) if *other != subscription)
 }
 
-fn lock_launcher_state<'a>(env: &Env<'a>) -> MutexGuard<'a, LauncherState> {
-    Session::from_tx(env.tx).instance.subscriptions.state.lock()
+fn lock_launcher_state(instance: &Instance) -> MutexGuard<'_, LauncherState> {
+    instance.subscriptions.state.lock()
 }
 
-fn last_errors(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn last_errors(instance: &Instance, _: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let row = |(oid, WorkerFailure { error, at_us, table }): (&Oid, &WorkerFailure)| {
         make_record([
             ("subid", OID, Datum::Oid(*oid)),
@@ -257,11 +257,16 @@ fn last_errors(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows
             ("detail", TEXT, error.fields().detail.as_deref().map_or(Datum::Null, Datum::text)),
         ])
     };
-    Ok(rows_from_vec(lock_launcher_state(env).last_errors.iter().map(row).collect()))
+    Ok(rows_from_vec(lock_launcher_state(instance).last_errors.iter().map(row).collect()))
 }
 
-fn pg_stat_get_subscription(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let all = lock_launcher_state(env).status_by_subscription.clone();
+fn pg_stat_get_subscription(
+    instance: &Instance,
+    env: &Env<'_>,
+    context: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Rows> {
+    let all = lock_launcher_state(instance).status_by_subscription.clone();
     let rows = all.iter().filter(|(oid, _)| is_selected(&args[0], **oid)).filter_map(|(oid, status)| {
         Some(make_record([
             ("subid", OID, Datum::Oid(*oid)),
@@ -292,28 +297,29 @@ fn pg_stat_get_subscription(env: &Env<'_>, context: &CallContext<'_>, args: &[Da
 }
 
 fn origin_status_rows(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let session = Session::from_tx(env.tx);
     let named = env.catalog.scan::<redoubt_catalog::rows::PgReplicationOrigin>()?;
     let named = named.into_iter().map(|row| (row.roident, row.roname.to_string()));
     let subscribed =
         env.catalog.scan::<PgSubscription>()?.into_iter().map(|row| (row.oid, format!("pg_{}", row.oid)));
-    let rows = named.chain(subscribed).filter(|_| !session.in_recovery()).map(|(id, name)| {
+    let txns = env.session_info.shared.engine.txns();
+    let rows = named.chain(subscribed).filter(|_| !in_recovery(env.tx.settings)).map(|(id, name)| {
         Ok(make_record([
             ("local_id", OID, Datum::Oid(id)),
             ("external_id", TEXT, Datum::text(name)),
-            ("remote_lsn", PG_LSN, Datum::Lsn(session.txns().origin_progress(id)?)),
+            ("remote_lsn", PG_LSN, Datum::Lsn(txns.origin_progress(id)?)),
             ("local_lsn", PG_LSN, Datum::Null),
         ]))
     });
     Ok(rows_from_vec(rows.collect::<PgResult<_>>()?))
 }
 
-fn subscription_statistics(env: &Env<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let status = Session::from_tx(env.tx)
-        .instance
-        .subscriptions
-        .with_status(args[0].as_oid()?, |status| *status)
-        .unwrap_or_default();
+fn subscription_statistics(
+    instance: &Instance,
+    env: &Env<'_>,
+    context: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    let status = instance.subscriptions.with_status(args[0].as_oid()?, |status| *status).unwrap_or_default();
     let count = |conflict: Conflict| Datum::Int8(status.conflicts[conflict as usize]);
     project_declared_row(
         env,
@@ -335,9 +341,14 @@ fn subscription_statistics(env: &Env<'_>, context: &CallContext<'_>, args: &[Dat
     )
 }
 
-fn reset_subscription_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn reset_subscription_statistics(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     for row in env.catalog.scan::<PgSubscription>()?.iter().filter(|row| is_selected(&args[0], row.oid)) {
-        let mut state = lock_launcher_state(env);
+        let mut state = lock_launcher_state(instance);
         state.last_errors.remove(&row.oid);
         let status = state.status_by_subscription.entry(row.oid).or_default();
         status.conflicts = Default::default();

@@ -3,7 +3,7 @@
 
 use super::tables::query;
 use crate::functions::{FunctionTable, session_functions};
-use crate::session::Session;
+use crate::instance::Instance;
 use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_extensions::CronSchedule;
@@ -17,7 +17,7 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_cron:schedule_named": |env, _, args| require_not_null(&args[0], "job_name").and_then(|_| schedule(env, args));
     "pg_cron:alter_job": |env, _, args| alter_job(env, args);
     "pg_cron:unschedule": |env, _, args| unschedule(env, &args[0]);
-    "pg_cron:reload_jobs": |env, _, _| reload_jobs(env);
+    "pg_cron:reload_jobs"(&Instance): |instance, env, _, _| reload_jobs(instance, env);
 };
 
 /// Creates or updates a job. The arguments are name, schedule and command, optionally followed by database, role and
@@ -84,15 +84,9 @@ fn unschedule(env: &Env<'_>, job: &Datum) -> PgResult<Datum> {
 }
 
 /// Makes the scheduler reread the jobs when this transaction ends.
-fn reload_jobs(env: &Env<'_>) -> PgResult<Datum> {
+fn reload_jobs(instance: &Instance, env: &Env<'_>) -> PgResult<Datum> {
     if env.tx.settings.borrow().preloads_library("pg_cron") {
-        Session::from_tx(env.tx)
-            .instance
-            .cron
-            .state
-            .lock()
-            .modifying_xids
-            .extend(env.session_info.backend.top_xid());
+        instance.cron.state.lock().modifying_xids.extend(env.session_info.backend.top_xid());
     }
     Ok(Datum::Void)
 }

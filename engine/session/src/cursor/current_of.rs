@@ -11,16 +11,21 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::running::RunningStatement;
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
-    "cursor_row": cursor_row;
+    "cursor_row"(&Session): cursor_row;
 };
 
 /// Returns the TID of the version of the cursor's row that is visible to the statement. Returns NULL if the row was
 /// deleted, or belongs to another table of the same inheritance tree.
-fn cursor_row(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn cursor_row(
+    session: &Session,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let Datum::Text(name) = &args[0] else {
         return Err(PgError::new(code::UNDEFINED_OBJECT, "the cursor variable of WHERE CURRENT OF is null"));
     };
-    let (session, relid) = (Session::from_tx(env.tx), args[1].as_oid()?);
+    let relid = args[1].as_oid()?;
     let table = env.scope.open(relid)?;
     let place = session.with_cursor(name, |cursor| cursor.current_tid(session, relid, &table.name))?;
     let place =

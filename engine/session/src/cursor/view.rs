@@ -8,7 +8,7 @@ use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_cursor": pg_cursor;
+    "pg_cursor"(&Session): pg_cursor;
 };
 
 const COLUMNS: [(&str, Oid); 6] = [
@@ -20,9 +20,9 @@ const COLUMNS: [(&str, Oid); 6] = [
     ("creation_time", types::TIMESTAMPTZ),
 ];
 
-fn pg_cursor(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn pg_cursor(session: &Session, _: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = make_tuple_desc(&COLUMNS);
-    let cursors = Session::from_tx(env.tx).cursors.borrow();
+    let cursors = session.cursors.borrow();
     let rows = cursors.iter().map(|(name, cursor)| {
         let fields = vec![
             Datum::text(name.as_str()),

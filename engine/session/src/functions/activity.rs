@@ -6,6 +6,7 @@ use super::{
     session_sets,
 };
 use crate::activity::Activity;
+use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
@@ -17,50 +18,53 @@ use redoubt_version::Behavior;
 use std::time::{Duration, Instant};
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_cancel_backend": pg_cancel_backend;
-    "pg_terminate_backend": pg_terminate_backend;
-    "pg_stat_get_backend_pid": backend_pid;
-    "pg_stat_get_backend_dbid": backend_database;
-    "pg_stat_get_backend_userid": backend_user;
-    "pg_stat_get_backend_activity": backend_query;
-    "pg_stat_get_backend_start": backend_start;
-    "pg_stat_get_backend_activity_start": backend_query_start;
-    "pg_stat_get_backend_xact_start": backend_xact_start;
-    "pg_stat_get_backend_client_addr": backend_client_address;
-    "pg_stat_get_backend_client_port": backend_client_port;
-    "pg_stat_get_backend_wait_event_type": backend_wait_type;
-    "pg_stat_get_backend_wait_event": backend_wait_event;
-    "pg_stat_get_db_numbackends": database_session_count;
+    "pg_cancel_backend"(&Instance): pg_cancel_backend;
+    "pg_terminate_backend"(&Instance): pg_terminate_backend;
+    "pg_stat_get_backend_pid"(&Instance): backend_pid;
+    "pg_stat_get_backend_dbid"(&Instance): backend_database;
+    "pg_stat_get_backend_userid"(&Instance): backend_user;
+    "pg_stat_get_backend_activity"(&Instance): backend_query;
+    "pg_stat_get_backend_start"(&Instance): backend_start;
+    "pg_stat_get_backend_activity_start"(&Instance): backend_query_start;
+    "pg_stat_get_backend_xact_start"(&Instance): backend_xact_start;
+    "pg_stat_get_backend_client_addr"(&Instance): backend_client_address;
+    "pg_stat_get_backend_client_port"(&Instance): backend_client_port;
+    "pg_stat_get_backend_wait_event_type"(&Instance): backend_wait_type;
+    "pg_stat_get_backend_wait_event"(&Instance): backend_wait_event;
+    "pg_stat_get_db_numbackends"(&Instance): database_session_count;
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_activity": pg_stat_get_activity;
-    "pg_stat_get_backend_idset": backend_ids;
-    "pg_stat_get_progress_info": pg_stat_get_progress_info;
+    "pg_stat_get_activity"(&Session): pg_stat_get_activity;
+    "pg_stat_get_backend_idset"(&Instance): backend_ids;
+    "pg_stat_get_progress_info"(&Instance): pg_stat_get_progress_info;
     "pg_get_wait_events": wait_events;
     "pg_lock_status": pg_lock_status;
-    "redoubt_session_memory": session_memory;
+    "redoubt_session_memory"(&Instance): session_memory;
 };
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-fn pg_cancel_backend(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    signal_backend(env, args[0].as_int4()?, Interrupt::Cancel)
+fn pg_cancel_backend(instance: &Instance, env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    signal_backend(instance, env, args[0].as_int4()?, Interrupt::Cancel)
 }
 
 /// `pg_terminate_backend(pid, timeout)`. With a timeout, it waits until the session has exited.
-fn pg_terminate_backend(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn pg_terminate_backend(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &Context<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let timeout_ms = args.get(1).map_or(Ok(0), Datum::as_int8)?;
     if timeout_ms < 0 {
         return Err(PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"));
     }
     const POLL_INTERVAL: Duration = Duration::from_millis(10);
     let (pid, began, backend) = (args[0].as_int4()?, Instant::now(), &env.session_info.backend);
-    let is_told = signal_backend(env, pid, Interrupt::Terminate)?;
-    while timeout_ms > 0
-        && Session::from_tx(env.tx).instance.activities().iter().any(|(other, _)| *other == pid)
-    {
+    let is_told = signal_backend(instance, env, pid, Interrupt::Terminate)?;
+    while timeout_ms > 0 && instance.activities().iter().any(|(other, _)| *other == pid) {
         if began.elapsed() >= Duration::from_millis(timeout_ms as u64) {
             env.tx.warn(
                 code::WARNING,
@@ -76,8 +80,8 @@ fn pg_terminate_backend(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
     Ok(is_told)
 }
 
-fn signal_backend(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
-    let all = Session::from_tx(env.tx).instance.activities();
+fn signal_backend(instance: &Instance, env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
+    let all = instance.activities();
     let Some((_, other)) = all.iter().find(|(known, _)| *known == pid) else {
         let message = format!("PID {pid} is not a PostgreSQL server process");
         env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
@@ -89,7 +93,7 @@ fn signal_backend(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Dat
     {
         check_may_signal(env, other.user, interrupt)?;
     }
-    let is_told = Session::from_tx(env.tx).instance.interrupt(pid, interrupt, None);
+    let is_told = instance.interrupt(pid, interrupt, None);
     // If the session has signaled itself, the interrupt takes effect immediately.
     env.session_info.backend.check_for_interrupts()?;
     Ok(Datum::Bool(is_told))
@@ -145,7 +149,12 @@ pub(crate) fn may_see_sessions(env: &Env<'_>, user: Oid) -> PgResult<bool> {
         || env.catalog.has_privileges_of(own, ROLE_PG_READ_ALL_STATS)?)
 }
 
-fn pg_stat_get_progress_info(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn pg_stat_get_progress_info(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &Context<'_>,
+    args: &[Datum],
+) -> PgResult<Rows> {
     let command = match args[0].as_str()?.to_ascii_uppercase().as_str() {
         "VACUUM" => Command::Vacuum,
         "ANALYZE" => Command::Analyze,
@@ -169,7 +178,7 @@ fn pg_stat_get_progress_info(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> 
         .filter_map(|backend| Some((backend.pid(), backend.progress.read_if_running(command)?)))
         .collect();
     let mut rows = Vec::new();
-    for (pid, seen) in Session::from_tx(env.tx).instance.activities() {
+    for (pid, seen) in instance.activities() {
         let Some(&(_, (relation, mut params))) = running.iter().find(|(own, _)| *own == pid) else {
             continue;
         };
@@ -188,12 +197,17 @@ fn pg_stat_get_progress_info(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> 
     Ok(rows_from_vec(rows))
 }
 
-fn pg_stat_get_activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn pg_stat_get_activity(
+    session: &Session,
+    env: &Env<'_>,
+    context: &Context<'_>,
+    args: &[Datum],
+) -> PgResult<Rows> {
     let desc = make_tuple_desc(&ACTIVITY_COLUMNS);
     let only = if args[0].is_null() { None } else { Some(args[0].as_int4()?) };
     let backends = env.session_info.shared.engine.txns().backends();
     let mut rows = Vec::new();
-    for (pid, seen) in Session::from_tx(env.tx).instance.activities() {
+    for (pid, seen) in session.instance.activities() {
         if only.is_some_and(|only| only != pid) {
             continue;
         }
@@ -215,7 +229,7 @@ fn pg_stat_get_activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) ->
             let backend = backends.iter().find(|backend| backend.pid() == pid);
             fields[4] = Datum::text(if seen.is_tracked { seen.state.as_str() } else { "disabled" });
             fields[5] = Datum::text(seen.query.as_str());
-            fields[29] = Session::from_tx(env.tx).query_id(&seen.query).map_or(Datum::Null, Datum::Int8);
+            fields[29] = session.query_id(&seen.query).map_or(Datum::Null, Datum::Int8);
             if let Some((kind, event)) = seen.wait_event {
                 fields[6] = Datum::text(kind);
                 fields[7] = Datum::text(event);
@@ -251,14 +265,14 @@ fn pg_stat_get_activity(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) ->
     super::project_declared_rows(env, context, rows)
 }
 
-fn session_memory(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn session_memory(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = make_tuple_desc(&[
         ("pid", types::INT4),
         ("session_bytes", types::INT8),
         ("statement_bytes", types::INT8),
         ("peak_statement_bytes", types::INT8),
     ]);
-    let mut sessions = Session::from_tx(env.tx).instance.memory_usage();
+    let mut sessions = instance.memory_usage();
     sessions.sort_unstable_by_key(|(pid, ..)| *pid);
     let mut rows = Vec::new();
     for (pid, user, usage) in sessions {
@@ -313,8 +327,8 @@ const ACTIVITY_COLUMNS: [(&str, Oid); 31] = [
 ];
 
 /// Returns the session with the backend ID in `args[0]`. Sessions are numbered from 1, in order of process ID.
-fn session_by_backend_id(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(i32, Activity)>> {
-    let mut all = Session::from_tx(env.tx).instance.activities();
+fn session_by_backend_id(instance: &Instance, args: &[Datum]) -> PgResult<Option<(i32, Activity)>> {
+    let mut all = instance.activities();
     let at = usize::try_from(args[0].as_int4()?).ok().and_then(|number| number.checked_sub(1));
     Ok(at
         .filter(|at| *at < all.len())
@@ -322,81 +336,102 @@ fn session_by_backend_id(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(i32,
         .map(|(pid, seen)| (pid, seen.for_display())))
 }
 
-fn backend_ids(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let count = Session::from_tx(env.tx).instance.activities().len() as i32;
+fn backend_ids(instance: &Instance, _: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let count = instance.activities().len() as i32;
     Ok(Box::new((1..=count).map(|number| Ok(Datum::Int4(number)))))
 }
 
-fn backend_pid(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(session_by_backend_id(env, args)?.map_or(Datum::Null, |(pid, _)| Datum::Int4(pid)))
+fn backend_pid(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(session_by_backend_id(instance, args)?.map_or(Datum::Null, |(pid, _)| Datum::Int4(pid)))
 }
 
-fn backend_database(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(session_by_backend_id(env, args)?.map_or(Datum::Null, |(_, seen)| Datum::Oid(seen.database)))
+fn backend_database(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(session_by_backend_id(instance, args)?.map_or(Datum::Null, |(_, seen)| Datum::Oid(seen.database)))
 }
 
-fn backend_user(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(session_by_backend_id(env, args)?.map_or(Datum::Null, |(_, seen)| Datum::Oid(seen.user)))
+fn backend_user(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(session_by_backend_id(instance, args)?.map_or(Datum::Null, |(_, seen)| Datum::Oid(seen.user)))
 }
 
-fn backend_query(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(match session_by_backend_id(env, args)? {
+fn backend_query(instance: &Instance, env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(Datum::text(match session_by_backend_id(instance, args)? {
         None => "<backend information not available>".to_string(),
         Some((_, seen)) if !may_see_sessions(env, seen.user)? => "<insufficient privilege>".to_string(),
         Some((_, seen)) => seen.query,
     }))
 }
 
-fn backend_start(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(session_by_backend_id(env, args)?
+fn backend_start(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(session_by_backend_id(instance, args)?
         .map_or(Datum::Null, |(_, seen)| timestamp_or_null(seen.session_start_us)))
 }
 
-fn backend_query_start(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(session_by_backend_id(env, args)?
+fn backend_query_start(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(session_by_backend_id(instance, args)?
         .map_or(Datum::Null, |(_, seen)| timestamp_or_null(seen.query_start_us)))
 }
 
-fn backend_xact_start(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(session_by_backend_id(env, args)?
+fn backend_xact_start(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(session_by_backend_id(instance, args)?
         .map_or(Datum::Null, |(_, seen)| timestamp_or_null(seen.transaction_start_us)))
 }
 
 /// Returns a field of a session's activity if the current role may see it, and NULL otherwise.
 fn restricted_field(
+    instance: &Instance,
     env: &Env<'_>,
     args: &[Datum],
     field: impl FnOnce(i32, &Activity) -> Option<Datum>,
 ) -> PgResult<Datum> {
-    let Some((pid, seen)) = session_by_backend_id(env, args)? else { return Ok(Datum::Null) };
+    let Some((pid, seen)) = session_by_backend_id(instance, args)? else { return Ok(Datum::Null) };
     let shown = if may_see_sessions(env, seen.user)? { field(pid, &seen) } else { None };
     Ok(shown.unwrap_or(Datum::Null))
 }
 
-fn backend_client_address(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    restricted_field(env, args, |_, seen| {
+fn backend_client_address(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &Context<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    restricted_field(instance, env, args, |_, seen| {
         seen.client_address.map(|(address, _)| super::server::host_to_inet(address))
     })
 }
 
 /// Returns the client's port, or -1 for a Unix-domain socket.
-fn backend_client_port(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    restricted_field(env, args, |_, seen| {
+fn backend_client_port(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &Context<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    restricted_field(instance, env, args, |_, seen| {
         Some(Datum::Int4(seen.client_address.map_or(-1, |(_, port)| port.into())))
     })
 }
 
-fn backend_wait_type(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    restricted_field(env, args, |_, seen| seen.wait_event.map(|(kind, _)| Datum::text(kind)))
+fn backend_wait_type(instance: &Instance, env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    restricted_field(instance, env, args, |_, seen| seen.wait_event.map(|(kind, _)| Datum::text(kind)))
 }
 
-fn backend_wait_event(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    restricted_field(env, args, |_, seen| seen.wait_event.map(|(_, event)| Datum::text(event)))
+fn backend_wait_event(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &Context<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    restricted_field(instance, env, args, |_, seen| seen.wait_event.map(|(_, event)| Datum::text(event)))
 }
 
-fn database_session_count(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn database_session_count(
+    instance: &Instance,
+    _: &Env<'_>,
+    _: &Context<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let database = args[0].as_oid()?;
-    let all = Session::from_tx(env.tx).instance.activities();
+    let all = instance.activities();
     Ok(Datum::Int4(all.iter().filter(|(_, seen)| seen.database == database).count() as i32))
 }
 

@@ -1,27 +1,32 @@
 //! `pg_create_restore_point`, `pg_switch_wal`, `redoubt_snapshot` and `pg_stat_archiver`.
 
 use super::{FunctionTable, make_row, make_tuple_desc, session_functions};
-use crate::session::Session;
+use crate::instance::Instance;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, types};
 use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_create_restore_point": create_restore_point;
-    "pg_switch_wal": switch_wal;
-    "redoubt_snapshot": create_snapshot;
-    "pg_stat_get_archiver": pg_stat_get_archiver;
+    "pg_create_restore_point"(&Instance): create_restore_point;
+    "pg_switch_wal"(&Instance): switch_wal;
+    "redoubt_snapshot"(&Instance): create_snapshot;
+    "pg_stat_get_archiver"(&Instance): pg_stat_get_archiver;
 };
 
 const MAX_NAME_BYTES: usize = 63;
 
-fn create_restore_point(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn create_restore_point(
+    instance: &Instance,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let name = args[0].as_str()?;
     if name.len() > MAX_NAME_BYTES {
         let message = format!("value too long for restore point (maximum {MAX_NAME_BYTES} characters)");
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    archive_now(env, Some(name))?.ok_or_else(|| archiving_disabled_error("a restore point"))
+    archive_now(instance, env, Some(name))?.ok_or_else(|| archiving_disabled_error("a restore point"))
 }
 
 fn archiving_disabled_error(purpose: &str) -> PgError {
@@ -32,31 +37,41 @@ fn archiving_disabled_error(purpose: &str) -> PgError {
     .hint("Set archive_mode to \"on\" and restart the writer.")
 }
 
-fn create_snapshot(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let archiving = Session::from_tx(env.tx)
-        .instance
-        .archiver
-        .get()
-        .ok_or_else(|| archiving_disabled_error("a snapshot"))?;
+fn create_snapshot(
+    instance: &Instance,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    let archiving = instance.archiver.get().ok_or_else(|| archiving_disabled_error("a snapshot"))?;
     redoubt_buffer::blocking(|| {
         let lsn = archiving.archive_now(None, &|| env.session_info.backend.check_for_interrupts())?;
         archiving.create_snapshot(args[0].as_str()?, lsn).map(|()| Datum::Lsn(lsn.get()))
     })
 }
 
-fn switch_wal(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(archive_now(env, None)?
-        .unwrap_or_else(|| Datum::Lsn(Session::from_tx(env.tx).instance.durable_lsn().get())))
+fn switch_wal(
+    instance: &Instance,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    _: &[Datum],
+) -> PgResult<Datum> {
+    Ok(archive_now(instance, env, None)?.unwrap_or_else(|| Datum::Lsn(instance.durable_lsn().get())))
 }
 
 /// Archives the log written so far and returns its end LSN, or `None` if archiving is off.
-fn archive_now(env: &StatementEnv<'_>, point: Option<&str>) -> PgResult<Option<Datum>> {
-    let Some(archiving) = Session::from_tx(env.tx).instance.archiver.get() else { return Ok(None) };
+fn archive_now(instance: &Instance, env: &StatementEnv<'_>, point: Option<&str>) -> PgResult<Option<Datum>> {
+    let Some(archiving) = instance.archiver.get() else { return Ok(None) };
     let check = || env.session_info.backend.check_for_interrupts();
     redoubt_buffer::blocking(|| archiving.archive_now(point, &check)).map(|lsn| Some(Datum::Lsn(lsn.get())))
 }
 
-fn pg_stat_get_archiver(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn pg_stat_get_archiver(
+    instance: &Instance,
+    _: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    _: &[Datum],
+) -> PgResult<Datum> {
     let desc = make_tuple_desc(&[
         ("archived_count", types::INT8),
         ("last_archived_wal", types::TEXT),
@@ -66,12 +81,7 @@ fn pg_stat_get_archiver(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]
         ("last_failed_time", types::TIMESTAMPTZ),
         ("stats_reset", types::TIMESTAMPTZ),
     ]);
-    let done = Session::from_tx(env.tx)
-        .instance
-        .archiver
-        .get()
-        .map(|archiving| archiving.statistics())
-        .unwrap_or_default();
+    let done = instance.archiver.get().map(|archiving| archiving.statistics()).unwrap_or_default();
     let (name, archived_us) = done.last_archived.unzip();
     let fields = vec![
         Datum::Int8(done.archived_count as i64),
@@ -80,7 +90,7 @@ fn pg_stat_get_archiver(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]
         Datum::Int8(done.failed_count as i64),
         Datum::Null,
         done.last_failed_us.map_or(Datum::Null, Datum::TimestampTz),
-        Datum::TimestampTz(Session::from_tx(env.tx).instance.started_us()),
+        Datum::TimestampTz(instance.started_us()),
     ];
     Ok(make_row(&desc, fields))
 }

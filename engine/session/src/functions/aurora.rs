@@ -4,6 +4,7 @@
 use super::objects::{output_rows, output_tuple_desc};
 use super::{SetFunctionTable, extensions, make_row, session_sets};
 use crate::activity::wait_event_names;
+use crate::instance::Instance;
 use redoubt_buffer::{WaitEvent, WaitTotals};
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Rows};
@@ -11,7 +12,7 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_txn::{LockManager, LockTag};
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "aurora_stat_statements": aurora_stat_statements;
+    "aurora_stat_statements"(&Instance): aurora_stat_statements;
     "aurora_stat_system_waits": |env, call, _| output_rows(env, call, all_wait_events().iter().filter_map(WaitEventInfo::totals_row).collect());
     "aurora_stat_wait_event": |env, call, _| output_rows(env, call, all_wait_events().iter().map(WaitEventInfo::name_row).collect());
     "aurora_stat_wait_type": |env, call, _| {
@@ -63,10 +64,15 @@ fn all_wait_events() -> Vec<WaitEventInfo> {
 }
 
 /// Returns the rows of `pg_stat_statements`. The extra columns that Aurora adds are not measured and are NULL.
-fn aurora_stat_statements(env: &StatementEnv<'_>, call: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn aurora_stat_statements(
+    instance: &Instance,
+    env: &StatementEnv<'_>,
+    call: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Rows> {
     let desc = output_tuple_desc(env, call)?;
     let measured = desc.position("storage_blks_read").unwrap_or(desc.len());
-    Ok(Box::new(extensions::pg_stat_statements(env, call, args)?.map(move |found| match found? {
+    Ok(Box::new(extensions::pg_stat_statements(instance, env, call, args)?.map(move |found| match found? {
         Datum::Record(record) => {
             let mut fields = record.fields.to_vec();
             fields[measured..].fill(Datum::Null);

@@ -1,15 +1,15 @@
 //! Functions for server times and transaction IDs: `pg_postmaster_start_time`, `pg_current_xact_id`, `pg_sleep`.
 
 use super::{FunctionTable, session_functions};
-use crate::session::Session;
+use crate::instance::Instance;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, types};
 use redoubt_statement::env::StatementEnv;
 use std::time::{Duration, Instant};
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_postmaster_start_time": start_time;
-    "pg_conf_load_time": conf_load_time;
+    "pg_postmaster_start_time"(&Instance): start_time;
+    "pg_conf_load_time"(&Instance): conf_load_time;
     "pg_current_xact_id": xact_id;
     "pg_current_xact_id_if_assigned": xact_id_if_assigned;
     "pg_export_snapshot": export_snapshot;
@@ -22,20 +22,16 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-fn instance<'a>(env: &Env<'a>) -> &'a crate::Instance {
-    &Session::from_tx(env.tx).instance
-}
-
 fn export_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     env.tx.txn().export_snapshot(env.scope.snapshot.clone(), env.session_info.database).map(Datum::text)
 }
 
-fn conf_load_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::TimestampTz(instance(env).config_loaded_us()))
+fn conf_load_time(instance: &Instance, _: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(Datum::TimestampTz(instance.config_loaded_us()))
 }
 
-fn start_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::TimestampTz(instance(env).started_us()))
+fn start_time(instance: &Instance, _: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(Datum::TimestampTz(instance.started_us()))
 }
 
 fn xact_id(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {

@@ -2,7 +2,7 @@
 //! in Redoubt are NULL.
 
 use super::{FunctionTable, make_record, session_functions};
-use crate::session::Session;
+use crate::instance::Instance;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT4, INT8, NUMERIC, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID};
 use redoubt_functions::{CallContext, Datum};
@@ -14,7 +14,7 @@ use redoubt_version::Behavior;
 pub(super) const BUILTINS: FunctionTable = session_functions! {
     "xid_age": transaction_age;
     "pg_control_system": control_system;
-    "pg_control_checkpoint": control_checkpoint;
+    "pg_control_checkpoint"(&Instance): control_checkpoint;
     "pg_control_init": control_init;
     "pg_control_recovery": control_recovery;
     "pg_get_wal_summarizer_state": summarizer_state;
@@ -90,8 +90,13 @@ fn control_recovery(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> P
 
 /// `pg_control_checkpoint`. Startup replays no log, so the durable LSN takes the role of PostgreSQL's checkpoint
 /// location.
-fn control_checkpoint(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let lsn = Datum::Lsn(Session::from_tx(env.tx).instance.durable_lsn().get());
+fn control_checkpoint(
+    instance: &Instance,
+    env: &StatementEnv<'_>,
+    _: &CallContext<'_>,
+    _: &[Datum],
+) -> PgResult<Datum> {
+    let lsn = Datum::Lsn(instance.durable_lsn().get());
     let next = env.session_info.shared.engine.txns().next_xid();
     let tracked = env.session_info.shared.engine.txns().tracked_commits()?;
     let [oldest_tracked, newest_tracked] = tracked.map_or([Datum::Null, Datum::Null], |tracked| {

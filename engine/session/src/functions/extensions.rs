@@ -4,7 +4,7 @@ use super::{
     FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
     session_sets, text_or_null,
 };
-use crate::session::Session;
+use crate::instance::Instance;
 use redoubt_commands::ddl::{ExtensionPackage, mark_configuration_table};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_extensions::StatementStatistics;
@@ -18,16 +18,16 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_extension_config_dump": |env, _, args| {
         mark_configuration_table(env.tx, args[0].as_oid()?, args[1].as_str()?).map(|()| Datum::Void)
     };
-    "pg_stat_statements:pg_stat_statements_info()": |env, _, _| Ok(require_statement_statistics(env)?.info_row());
-    "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8)": |env, _, args| reset_statements(env, args, false).map(|_| Datum::Void);
-    "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8,bool)": |env, _, args| reset_statements(env, args, args[3].as_bool()?);
+    "pg_stat_statements:pg_stat_statements_info()"(&Instance): |instance, _, _, _| Ok(require_statement_statistics(instance)?.info_row());
+    "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8)"(&Instance): |instance, _, _, args| reset_statements(instance, args, false).map(|_| Datum::Void);
+    "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8,bool)"(&Instance): |instance, _, _, args| reset_statements(instance, args, args[3].as_bool()?);
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_available_extensions": |env, _, _| Ok(available_extensions(env));
     "pg_available_extension_versions": |env, _, _| available_versions(env);
     "pg_extension_update_paths": |env, _, args| update_paths(env, args[0].as_str()?);
-    "pg_stat_statements:pg_stat_statements(bool)": pg_stat_statements;
+    "pg_stat_statements:pg_stat_statements(bool)"(&Instance): pg_stat_statements;
 };
 
 fn available_extensions(env: &StatementEnv<'_>) -> Rows {
@@ -81,14 +81,15 @@ fn update_paths(env: &StatementEnv<'_>, name: &str) -> PgResult<Rows> {
     Ok(rows_from_vec(rows))
 }
 
-fn require_statement_statistics<'a>(env: &StatementEnv<'a>) -> PgResult<&'a StatementStatistics> {
-    Session::from_tx(env.tx).instance.statement_statistics.as_ref().ok_or_else(|| {
+fn require_statement_statistics(instance: &Instance) -> PgResult<&StatementStatistics> {
+    instance.statement_statistics.as_ref().ok_or_else(|| {
         let message = "pg_stat_statements must be loaded via shared_preload_libraries";
         PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
     })
 }
 
 pub(super) fn pg_stat_statements(
+    instance: &Instance,
     env: &StatementEnv<'_>,
     call: &CallContext<'_>,
     args: &[Datum],
@@ -98,12 +99,12 @@ pub(super) fn pg_stat_statements(
         env.session_info.is_superuser() || env.catalog.has_privileges_of(reader, PG_READ_ALL_STATS)?;
     let desc = super::objects::output_tuple_desc(env, call)?;
     Ok(rows_from_vec(
-        require_statement_statistics(env)?
+        require_statement_statistics(instance)?
             .view_rows(&desc, args[0].as_bool()?, |user| reads_all || user == reader),
     ))
 }
 
-fn reset_statements(env: &StatementEnv<'_>, args: &[Datum], only_extremes: bool) -> PgResult<Datum> {
+fn reset_statements(instance: &Instance, args: &[Datum], only_extremes: bool) -> PgResult<Datum> {
     let (user, database, id) = (args[0].as_oid()?, args[1].as_oid()?, args[2].as_int8()?);
-    Ok(Datum::TimestampTz(require_statement_statistics(env)?.reset(user, database, id, only_extremes)))
+    Ok(Datum::TimestampTz(require_statement_statistics(instance)?.reset(user, database, id, only_extremes)))
 }

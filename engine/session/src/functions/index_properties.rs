@@ -150,7 +150,7 @@ fn require_maintainable_index(
     method: Oid,
     method_name: &str,
 ) -> PgResult<std::sync::Arc<Index>> {
-    if crate::session::Session::from_tx(env.tx).in_recovery() {
+    if crate::cluster::in_recovery(env.tx.settings) {
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress"));
     }
     let oid = index.as_oid()?;

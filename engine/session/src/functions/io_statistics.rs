@@ -6,8 +6,8 @@ use super::{
     FunctionTable, SetFunctionTable, make_record, may_see_sessions, project_declared_row, rows_from_vec,
     session_functions, session_sets,
 };
+use crate::instance::Instance;
 use crate::instance::statistics::{BACKEND_TYPES, ResettableUsage, backend_type};
-use crate::session::Session;
 use redoubt_buffer::UsageCounter;
 use redoubt_error::PgResult;
 use redoubt_functions::numeric::Numeric;
@@ -16,54 +16,59 @@ use redoubt_functions::{CallContext, Datum, Rows};
 use redoubt_statement::env::StatementEnv as Env;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_stat_get_wal": |env, context, _| {
-        let total = Session::from_tx(env.tx).instance.totals().wal;
-        project_declared_row(env, context, wal_row(&with_default_reset_time(env, total)))
+    "pg_stat_get_wal"(&Instance): |instance, env, context, _| {
+        let total = instance.totals().wal;
+        project_declared_row(env, context, wal_row(&with_default_reset_time(instance, total)))
     };
-    "pg_stat_get_backend_wal": |env, context, args| {
-        project_declared_row(env, context, session_totals(env, args)?.map_or(Datum::Null, |(_, total)| wal_row(&total)))
+    "pg_stat_get_backend_wal"(&Instance): |instance, env, context, args| {
+        project_declared_row(env, context, session_totals(instance, env, args)?.map_or(Datum::Null, |(_, total)| wal_row(&total)))
     };
-    "pg_stat_reset_backend_stats": reset_session_statistics;
+    "pg_stat_reset_backend_stats"(&Instance): reset_session_statistics;
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_io": pg_stat_get_io;
-    "pg_stat_get_backend_io": |env, _, args| {
-        Ok(rows_from_vec(session_totals(env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))
+    "pg_stat_get_io"(&Instance): pg_stat_get_io;
+    "pg_stat_get_backend_io"(&Instance): |instance, env, _, args| {
+        Ok(rows_from_vec(session_totals(instance, env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))
     };
 };
 
 /// Uses the instance's start time as the reset time of counters that were never reset.
-pub(super) fn with_default_reset_time(env: &Env<'_>, total: ResettableUsage) -> ResettableUsage {
-    ResettableUsage {
-        reset_us: total.reset_us.or(Some(Session::from_tx(env.tx).instance.started_us())),
-        ..total
-    }
+pub(super) fn with_default_reset_time(instance: &Instance, total: ResettableUsage) -> ResettableUsage {
+    ResettableUsage { reset_us: total.reset_us.or(Some(instance.started_us())), ..total }
 }
 
-fn session_totals(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(&'static str, ResettableUsage)>> {
-    let Some((seen, lifeline)) = Session::from_tx(env.tx).instance.session_with_totals(args[0].as_int4()?)
-    else {
+fn session_totals(
+    instance: &Instance,
+    env: &Env<'_>,
+    args: &[Datum],
+) -> PgResult<Option<(&'static str, ResettableUsage)>> {
+    let Some((seen, lifeline)) = instance.session_with_totals(args[0].as_int4()?) else {
         return Ok(None);
     };
     let total = *lifeline.cumulative_usage().lock();
     Ok(may_see_sessions(env, seen.user)?.then_some((BACKEND_TYPES[backend_type(&seen)], total)))
 }
 
-fn reset_session_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    if let Some((_, lifeline)) = Session::from_tx(env.tx).instance.session_with_totals(args[0].as_int4()?) {
+fn reset_session_statistics(
+    instance: &Instance,
+    _: &Env<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    if let Some((_, lifeline)) = instance.session_with_totals(args[0].as_int4()?) {
         lifeline.cumulative_usage().lock().reset();
     }
     Ok(Datum::Void)
 }
 
-fn pg_stat_get_io(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let totals = Session::from_tx(env.tx).instance.totals().io;
+fn pg_stat_get_io(instance: &Instance, _: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let totals = instance.totals().io;
     Ok(rows_from_vec(
         BACKEND_TYPES
             .iter()
             .zip(totals)
-            .flat_map(|(kind, total)| io_rows(kind, &with_default_reset_time(env, total)))
+            .flat_map(|(kind, total)| io_rows(kind, &with_default_reset_time(instance, total)))
             .collect(),
     ))
 }

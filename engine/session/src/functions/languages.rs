@@ -1,7 +1,6 @@
 //! The call handlers and validators of procedural languages, under PostgreSQL's C symbols.
 
 use super::{FunctionTable, SetFunctionTable, session_functions, session_sets};
-use crate::session::Session;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -12,15 +11,15 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 
 pub(super) const HANDLERS: FunctionTable = session_functions! {
-    "fmgr_sql": |env, context, args| sql::call(Session::from_tx(env.tx).routine_caller(), env, context, args);
-    "plpgsql_call_handler": |env, context, args| plpgsql::call(Session::from_tx(env.tx).routine_caller(), env, context, args);
+    "fmgr_sql"(&Session): |session, env, context, args| sql::call(session.routine_caller(), env, context, args);
+    "plpgsql_call_handler"(&Session): |session, env, context, args| plpgsql::call(session.routine_caller(), env, context, args);
     "fmgr_sql_validator": |env, _, args| validate_function_body(env, args, "sql", check_sql_body);
     "plpgsql_validator": |env, _, args| validate_function_body(env, args, "plpgsql", |scope, row| plpgsql::check_plpgsql_body(scope, row, None));
 };
 
 pub(super) const SET_HANDLERS: SetFunctionTable = session_sets! {
-    "fmgr_sql": |env, context, args| sql::call_set_returning(Session::from_tx(env.tx).routine_caller(), env, context, args);
-    "plpgsql_call_handler": |env, context, args| plpgsql::call_set_returning(Session::from_tx(env.tx).routine_caller(), env, context, args);
+    "fmgr_sql"(&Session): |session, env, context, args| sql::call_set_returning(session.routine_caller(), env, context, args);
+    "plpgsql_call_handler"(&Session): |session, env, context, args| plpgsql::call_set_returning(session.routine_caller(), env, context, args);
 };
 
 /// Checks a function's body as CREATE FUNCTION does.

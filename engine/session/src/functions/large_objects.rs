@@ -1,7 +1,6 @@
 //! The `lo_*` functions, and a transaction's open large object descriptors.
 
 use super::{FunctionTable, session_functions};
-use crate::session::Session;
 use redoubt_catalog::acl::{AclObjectKind, Privileges};
 use redoubt_catalog::ddl::MAX_LARGE_OBJECT_BYTES;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
@@ -14,6 +13,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::LockMode;
 use redoubt_txn::{LockTag, LockWait, Snapshot};
+use std::cell::RefCell;
 use std::io::{Read, Write};
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
@@ -23,24 +23,24 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "be_lo_import": |env, _, args| lo_import(env, args[0].as_str()?, 0);
     "be_lo_import_with_oid": |env, _, args| lo_import(env, args[0].as_str()?, args[1].as_oid()?);
     "be_lo_export": |env, _, args| lo_export(env, args[0].as_oid()?, args[1].as_str()?);
-    "be_lo_unlink": |env, _, args| lo_unlink(env, args[0].as_oid()?);
+    "be_lo_unlink"(&Session): |session, env, _, args| lo_unlink(&session.large_objects, env, args[0].as_oid()?);
     "be_lo_get": |env, _, args| lo_get(env, args[0].as_oid()?, 0, i32::MAX);
     "be_lo_get_fragment": |env, _, args| lo_get(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_int4()?);
     "be_lo_put": |env, _, args| lo_put(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_bytes()?);
-    "be_lo_open": |env, _, args| lo_open(env, args[0].as_oid()?, args[1].as_int4()?);
-    "be_lo_close": |env, _, args| lo_close(env, args);
-    "be_loread": |env, _, args| with_descriptor(env, args, |object| Ok(Datum::Bytea(object.read(env, args[1].as_int4()?)?.into())));
-    "be_lowrite": |env, _, args| with_writable_descriptor(env, "lowrite", args, |object| object.write(env, args[1].as_bytes()?));
-    "be_lo_lseek": |env, _, args| with_descriptor(env, args, |object| {
+    "be_lo_open"(&Session): |session, env, _, args| lo_open(&session.large_objects, env, args[0].as_oid()?, args[1].as_int4()?);
+    "be_lo_close"(&Session): |session, _, _, args| lo_close(&session.large_objects, args);
+    "be_loread"(&Session): |session, env, _, args| with_descriptor(&session.large_objects, args, |object| Ok(Datum::Bytea(object.read(env, args[1].as_int4()?)?.into())));
+    "be_lowrite"(&Session): |session, env, _, args| with_writable_descriptor(&session.large_objects, env, "lowrite", args, |object| object.write(env, args[1].as_bytes()?));
+    "be_lo_lseek"(&Session): |session, env, _, args| with_descriptor(&session.large_objects, args, |object| {
         object.seek(env, args[1].as_int4()?.into(), args[2].as_int4()?)?.position_as_int4("lo_lseek")
     });
-    "be_lo_lseek64": |env, _, args| with_descriptor(env, args, |object| {
+    "be_lo_lseek64"(&Session): |session, env, _, args| with_descriptor(&session.large_objects, args, |object| {
         Ok(Datum::Int8(object.seek(env, args[1].as_int8()?, args[2].as_int4()?)?.position as i64))
     });
-    "be_lo_tell": |env, _, args| with_descriptor(env, args, |object| object.position_as_int4("lo_tell"));
-    "be_lo_tell64": |env, _, args| with_descriptor(env, args, |object| Ok(Datum::Int8(object.position as i64)));
-    "be_lo_truncate": |env, _, args| with_writable_descriptor(env, "lo_truncate", args, |object| object.truncate(env, args[1].as_int4()?.into()));
-    "be_lo_truncate64": |env, _, args| with_writable_descriptor(env, "lo_truncate64", args, |object| object.truncate(env, args[1].as_int8()?));
+    "be_lo_tell"(&Session): |session, _, _, args| with_descriptor(&session.large_objects, args, |object| object.position_as_int4("lo_tell"));
+    "be_lo_tell64"(&Session): |session, _, _, args| with_descriptor(&session.large_objects, args, |object| Ok(Datum::Int8(object.position as i64)));
+    "be_lo_truncate"(&Session): |session, env, _, args| with_writable_descriptor(&session.large_objects, env, "lo_truncate", args, |object| object.truncate(env, args[1].as_int4()?.into()));
+    "be_lo_truncate64"(&Session): |session, env, _, args| with_writable_descriptor(&session.large_objects, env, "lo_truncate64", args, |object| object.truncate(env, args[1].as_int8()?));
 };
 
 const INV_WRITE: i32 = 0x2_0000;
@@ -269,7 +269,7 @@ fn lo_export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
     })
 }
 
-fn lo_unlink(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
+fn lo_unlink(descriptors: &RefCell<LargeObjectDescriptors>, env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
     modify_catalogs(env, "lo_unlink", |ddl| {
         if !env
             .catalog
@@ -283,7 +283,7 @@ fn lo_unlink(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
         }
         ddl.drop_objects(&[ObjectAddress::new(class::LARGE_OBJECT, oid)], DeletionBehavior::Cascade)
     })?;
-    Session::from_tx(env.tx).large_objects.borrow_mut().close_where(|object| object.oid == oid);
+    descriptors.borrow_mut().close_where(|object| object.oid == oid);
     Ok(Datum::Int4(1))
 }
 
@@ -303,7 +303,12 @@ fn lo_put(env: &Env<'_>, oid: Oid, start: i64, bytes: &[u8]) -> PgResult<Datum> 
     Ok(Datum::Void)
 }
 
-fn lo_open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
+fn lo_open(
+    descriptors: &RefCell<LargeObjectDescriptors>,
+    env: &Env<'_>,
+    oid: Oid,
+    mode: i32,
+) -> PgResult<Datum> {
     if mode & INV_WRITE != 0
         && env.tx.settings.bool(Parameter::TransactionReadOnly)
         && redoubt_version::Behavior::ReadOnlyLargeObjects.is_on()
@@ -312,15 +317,15 @@ fn lo_open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }
     let object = OpenLargeObject::new(env, oid, mode)?;
-    let slots = &mut Session::from_tx(env.tx).large_objects.borrow_mut().0;
+    let slots = &mut descriptors.borrow_mut().0;
     let descriptor_number = slots.len() as i32;
     slots.push(Some(OpenLargeObject { descriptor_number, ..object }));
     Ok(Datum::Int4(descriptor_number))
 }
 
-fn lo_close(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let number = with_descriptor(env, args, |object| Ok(object.descriptor_number))?;
-    let slots = &mut Session::from_tx(env.tx).large_objects.borrow_mut().0;
+fn lo_close(descriptors: &RefCell<LargeObjectDescriptors>, args: &[Datum]) -> PgResult<Datum> {
+    let number = with_descriptor(descriptors, args, |object| Ok(object.descriptor_number))?;
+    let slots = &mut descriptors.borrow_mut().0;
     slots[number as usize] = None;
     while slots.pop_if(|slot| slot.is_none()).is_some() {}
     Ok(Datum::Int4(0))
@@ -328,11 +333,12 @@ fn lo_close(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 /// Runs a closure on the descriptor whose number is the first argument.
 fn with_descriptor<T>(
-    env: &Env<'_>,
+    descriptors: &RefCell<LargeObjectDescriptors>,
     args: &[Datum],
     run: impl FnOnce(&mut OpenLargeObject) -> PgResult<T>,
 ) -> PgResult<T> {
-    let (number, mut descriptors) = (args[0].as_int4()?, Session::from_tx(env.tx).large_objects.borrow_mut());
+    let number = args[0].as_int4()?;
+    let mut descriptors = descriptors.borrow_mut();
     let found = usize::try_from(number).ok().and_then(|at| descriptors.0.get_mut(at)?.as_mut());
     run(found.ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("invalid large-object descriptor: {number}"))
@@ -340,13 +346,14 @@ fn with_descriptor<T>(
 }
 
 fn with_writable_descriptor<T>(
+    descriptors: &RefCell<LargeObjectDescriptors>,
     env: &Env<'_>,
     function: &str,
     args: &[Datum],
     run: impl FnOnce(&mut OpenLargeObject) -> PgResult<T>,
 ) -> PgResult<T> {
     check_writable(env, function)?;
-    with_descriptor(env, args, run)
+    with_descriptor(descriptors, args, run)
 }
 
 fn check_writable(env: &Env<'_>, function: &str) -> PgResult<()> {

@@ -5,6 +5,7 @@ use super::{
     FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
     session_sets, text_or_null,
 };
+use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Encoding, Rows, types};
@@ -14,13 +15,13 @@ use redoubt_statement::settings::{DEFINITIONS, Parameter, ParameterKind, Setting
 use std::sync::Arc;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_reload_conf": reload_configuration;
+    "pg_reload_conf"(&Instance): reload_configuration;
     "show_config_by_name": current_setting;
     "show_config_by_name_missing_ok": current_setting;
-    "set_config_by_name": set_config;
+    "set_config_by_name"(&Session): set_config;
     "current_schema": current_schema;
     "current_schemas": current_schemas;
-    "current_query": current_query;
+    "current_query"(&Session): current_query;
     "getdatabaseencoding": database_encoding;
     "pg_client_encoding": client_encoding;
     "PG_encoding_to_char": encoding_name;
@@ -30,15 +31,15 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "show_all_settings": all_settings;
+    "show_all_settings"(&Instance): all_settings;
 };
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 /// `pg_reload_conf`: reloads the configuration. The outcome is reported in the server log.
-fn reload_configuration(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Session::from_tx(env.tx).instance.reload();
+fn reload_configuration(instance: &Instance, _: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    instance.reload();
     Ok(Datum::Bool(true))
 }
 
@@ -55,14 +56,13 @@ fn current_setting(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
 
 /// `set_config(name, value, is_local)`. A NULL value resets the setting to its default, and a NULL `is_local` means
 /// false.
-fn set_config(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn set_config(session: &Session, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     if args[0].is_null() {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"));
     }
     let name = args[0].as_str()?;
     let value = if args[1].is_null() { None } else { Some(args[1].as_str()?) };
     let local = !args[2].is_null() && args[2].as_bool()?;
-    let session = Session::from_tx(env.tx);
     session.assign_setting(name, value, local)?;
     Ok(Datum::text(session.settings.show(name)?))
 }
@@ -102,8 +102,8 @@ fn current_schemas(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
 }
 
 /// Returns the query string that the client sent.
-fn current_query(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(Session::from_tx(env.tx).last_query_text()))
+fn current_query(session: &Session, _: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(Datum::text(session.last_query_text()))
 }
 
 fn database_encoding(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -148,7 +148,7 @@ fn setting_flags(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
     }
 }
 
-fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn all_settings(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = make_tuple_desc(&[
         ("name", types::TEXT),
         ("setting", types::TEXT),
@@ -169,7 +169,6 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("pending_restart", types::BOOL),
     ]);
     let settings = env.tx.settings.borrow();
-    let instance = &Session::from_tx(env.tx).instance;
     let files = env.scope.may_read_parameter(Parameter::ConfigFile)?.then(|| instance.configuration_files());
     let in_files: Vec<_> = files
         .iter()

@@ -6,6 +6,7 @@ use super::{
     session_sets,
 };
 use crate::cluster::{ClusterStatus, Member, ReplayPauseState, Role, WaitCondition, cpu_percent, now_us};
+use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{FLOAT4, INT4, INT8, INTERVAL, PG_LSN, TEXT, TIMESTAMPTZ, XID};
@@ -15,33 +16,32 @@ use redoubt_statement::settings::Parameter;
 use std::time::Duration;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "pg_current_wal_lsn": current_wal_lsn;
-    "pg_current_wal_flush_lsn": current_wal_lsn;
-    "pg_current_wal_insert_lsn": current_wal_lsn;
-    "pg_is_in_recovery": |env, _, _| Ok(Datum::Bool(cluster_status(env).local_member.role == Role::Reader));
-    "pg_is_wal_replay_paused": |env, _, _| require_reader(env).map(|()| Datum::Bool(cluster_status(env).pause_state != ReplayPauseState::Off));
-    "pg_get_wal_replay_pause_state": pause_state;
-    "pg_wal_replay_pause": |env, _, _| set_replay_paused(env, true);
-    "pg_wal_replay_resume": |env, _, _| set_replay_paused(env, false);
-    "pg_last_wal_receive_lsn": |env, _, _| Ok(reader_lsn(env, |status| status.receiver.map(|at| at.received_lsn)));
-    "pg_last_wal_replay_lsn": |env, _, _| Ok(reader_lsn(env, |_| None));
-    "pg_last_xact_replay_timestamp": |env, _, _| Ok(cluster_status(env).last_commit_us.map_or(Datum::Null, Datum::TimestampTz));
-    "pg_promote": promote;
-    "pg_stat_get_wal_receiver": pg_stat_get_wal_receiver;
-    "aurora_db_instance_identifier": |env, _, _| Ok(Datum::text(cluster_status(env).local_member.name()));
+    "pg_current_wal_lsn"(&Instance): current_wal_lsn;
+    "pg_current_wal_flush_lsn"(&Instance): current_wal_lsn;
+    "pg_current_wal_insert_lsn"(&Instance): current_wal_lsn;
+    "pg_is_in_recovery"(&Instance): |instance, env, _, _| Ok(Datum::Bool(cluster_status(instance, env).local_member.role == Role::Reader));
+    "pg_is_wal_replay_paused"(&Instance): |instance, env, _, _| require_reader(env).map(|()| Datum::Bool(cluster_status(instance, env).pause_state != ReplayPauseState::Off));
+    "pg_get_wal_replay_pause_state"(&Instance): pause_state;
+    "pg_wal_replay_pause"(&Instance): |instance, env, _, _| set_replay_paused(instance, env, true);
+    "pg_wal_replay_resume"(&Instance): |instance, env, _, _| set_replay_paused(instance, env, false);
+    "pg_last_wal_receive_lsn"(&Instance): |instance, env, _, _| Ok(reader_lsn(instance, env, |status| status.receiver.map(|at| at.received_lsn)));
+    "pg_last_wal_replay_lsn"(&Instance): |instance, env, _, _| Ok(reader_lsn(instance, env, |_| None));
+    "pg_last_xact_replay_timestamp"(&Instance): |instance, env, _, _| Ok(cluster_status(instance, env).last_commit_us.map_or(Datum::Null, Datum::TimestampTz));
+    "pg_promote"(&Session): promote;
+    "pg_stat_get_wal_receiver"(&Instance): pg_stat_get_wal_receiver;
+    "aurora_db_instance_identifier"(&Instance): |instance, env, _, _| Ok(Datum::text(cluster_status(instance, env).local_member.name()));
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_wal_senders": pg_stat_get_wal_senders;
-    "aurora_replica_status": replica_status;
+    "pg_stat_get_wal_senders"(&Instance): pg_stat_get_wal_senders;
+    "aurora_replica_status"(&Instance): replica_status;
 };
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 /// Returns the cluster's status. A server without readers is reported as a cluster with one member.
-fn cluster_status(env: &Env<'_>) -> ClusterStatus {
-    let instance = &Session::from_tx(env.tx).instance;
+fn cluster_status(instance: &Instance, env: &Env<'_>) -> ClusterStatus {
     if let Some(cluster) = instance.cluster() {
         return cluster.status();
     }
@@ -60,41 +60,40 @@ fn cluster_status(env: &Env<'_>) -> ClusterStatus {
 }
 
 fn require_reader(env: &Env<'_>) -> PgResult<()> {
-    if Session::from_tx(env.tx).in_recovery() {
+    if crate::cluster::in_recovery(env.tx.settings) {
         return Ok(());
     }
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
         .hint("Recovery control functions can only be executed during recovery."))
 }
 
-fn set_replay_paused(env: &Env<'_>, is_wanted: bool) -> PgResult<Datum> {
+fn set_replay_paused(instance: &Instance, env: &Env<'_>, is_wanted: bool) -> PgResult<Datum> {
     require_reader(env)?;
-    Session::from_tx(env.tx).instance.cluster().expect("a reader is in a cluster").pause_replay(is_wanted);
+    instance.cluster().expect("a reader is in a cluster").pause_replay(is_wanted);
     Ok(Datum::Void)
 }
 
-fn pause_state(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn pause_state(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     require_reader(env)?;
-    Ok(Datum::text(match cluster_status(env).pause_state {
+    Ok(Datum::text(match cluster_status(instance, env).pause_state {
         ReplayPauseState::Off => "not paused",
         ReplayPauseState::Requested => "pause requested",
         ReplayPauseState::Paused => "paused",
     }))
 }
 
-fn current_wal_lsn(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let session = Session::from_tx(env.tx);
-    if session.in_recovery() {
+fn current_wal_lsn(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    if crate::cluster::in_recovery(env.tx.settings) {
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress")
             .hint("WAL control functions cannot be executed during recovery."));
     }
-    Ok(Datum::Lsn(session.instance.durable_lsn().get()))
+    Ok(Datum::Lsn(instance.durable_lsn().get()))
 }
 
 /// On a reader, returns the LSN given by `ahead`, or by default the LSN visible to snapshots. Returns NULL on other
 /// instances.
-fn reader_lsn(env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
-    let status = cluster_status(env);
+fn reader_lsn(instance: &Instance, env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
+    let status = cluster_status(instance, env);
     if status.local_member.role == Role::Reader {
         Datum::Lsn(ahead(&status).unwrap_or(status.local_member.lsn))
     } else {
@@ -102,9 +101,9 @@ fn reader_lsn(env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum 
     }
 }
 
-fn promote(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn promote(session: &Session, env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     require_reader(env)?;
-    let (session, waits, wait_s) = (Session::from_tx(env.tx), args[0].as_bool()?, args[1].as_int4()?);
+    let (waits, wait_s) = (args[0].as_bool()?, args[1].as_int4()?);
     if wait_s <= 0 {
         return Err(PgError::new(
             code::NUMERIC_VALUE_OUT_OF_RANGE,
@@ -122,8 +121,13 @@ pub(crate) fn make_record<const N: usize>(fields: [(&str, Oid, Datum); N]) -> Da
     make_row(&desc, fields.map(|(_, _, value)| value).into())
 }
 
-fn pg_stat_get_wal_senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let status = cluster_status(env);
+fn pg_stat_get_wal_senders(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &Context<'_>,
+    _: &[Datum],
+) -> PgResult<Rows> {
+    let status = cluster_status(instance, env);
     let rows = status.members.iter().filter_map(|member| {
         let sender = status.senders.get(&member.run)?;
         let reported = |value| if sender.applied_lsn > 0 { value } else { Datum::Null };
@@ -148,12 +152,17 @@ fn pg_stat_get_wal_senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgRes
             ("reply_time", TIMESTAMPTZ, reported(Datum::TimestampTz(sender.replied_us))),
         ]))
     });
-    Ok(rows_from_vec(rows.chain(crate::replication::functions::wal_sender_rows(env)?).collect()))
+    Ok(rows_from_vec(rows.chain(crate::replication::functions::wal_sender_rows(instance, env)?).collect()))
 }
 
 /// `pg_stat_get_wal_receiver`. A volume has a single timeline, and the stream has no slot or connection string.
-fn pg_stat_get_wal_receiver(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let status = cluster_status(env);
+fn pg_stat_get_wal_receiver(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &Context<'_>,
+    _: &[Datum],
+) -> PgResult<Datum> {
+    let status = cluster_status(instance, env);
     let Some(receiver) = status.receiver else { return Ok(Datum::Null) };
     let writer = status.members.iter().find(|member| member.role == Role::Writer);
     Ok(make_record([
@@ -175,8 +184,8 @@ fn pg_stat_get_wal_receiver(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgRe
     ]))
 }
 
-fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let status = cluster_status(env);
+fn replica_status(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let status = cluster_status(instance, env);
     let rows = status.members.iter().filter(|member| member.role != Role::Starting).map(|member| {
         let sender = status.senders.get(&member.run).filter(|sender| sender.applied_lsn > 0);
         let (session_id, lag) = match member.role {

@@ -5,8 +5,8 @@ use super::{
     FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
     session_sets,
 };
+use crate::instance::Instance;
 use crate::instance::statistics::{CumulativeStatistics, ResettableUsage};
-use crate::session::Session;
 use redoubt_buffer::{Fork, RelKey, RelationReadStats, UsageCounter};
 use redoubt_catalog::rows::{PgClass, PgSubscription};
 use redoubt_commands::vacuum::import;
@@ -53,33 +53,33 @@ pub(super) const COUNTER_FUNCTIONS: FunctionTable = session_functions! {
     "pg_stat_get_last_analyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[0].last_run_at_us));
     "pg_stat_get_autoanalyze_count": |env, _, args| Ok(count_datum(table_counters(env, args)?.analyzes[1].count));
     "pg_stat_get_last_autoanalyze_time": |env, _, args| Ok(timestamp_or_null(table_counters(env, args)?.analyzes[1].last_run_at_us));
-    "pg_stat_get_db_xact_commit": |env, _, args| sum_database_counters(env, args, &[UsageCounter::Commits]).map(count_datum);
-    "pg_stat_get_db_xact_rollback": |env, _, args| sum_database_counters(env, args, &[UsageCounter::Rollbacks]).map(count_datum);
-    "pg_stat_get_db_blocks_hit": |env, _, args| sum_database_counters(env, args, &[UsageCounter::BlocksHit]).map(count_datum);
-    "pg_stat_get_db_blocks_fetched": |env, _, args| sum_database_counters(env, args, &[UsageCounter::BlocksHit, UsageCounter::BlocksRead]).map(count_datum);
-    "pg_stat_get_db_tuples_returned": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsReturned]).map(count_datum);
-    "pg_stat_get_db_tuples_fetched": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsFetched]).map(count_datum);
-    "pg_stat_get_db_tuples_inserted": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsInserted]).map(count_datum);
-    "pg_stat_get_db_tuples_updated": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsUpdated]).map(count_datum);
-    "pg_stat_get_db_tuples_deleted": |env, _, args| sum_database_counters(env, args, &[UsageCounter::RowsDeleted]).map(count_datum);
-    "pg_stat_get_db_temp_files": |env, _, args| sum_database_counters(env, args, &[UsageCounter::TempFiles]).map(count_datum);
-    "pg_stat_get_db_temp_bytes": |env, _, args| sum_database_counters(env, args, &[UsageCounter::TempWrittenBytes]).map(count_datum);
-    "pg_stat_get_db_deadlocks": |env, _, args| sum_database_counters(env, args, &[UsageCounter::Deadlocks]).map(count_datum);
-    "pg_stat_get_db_sessions": |env, _, args| sum_database_counters(env, args, &[UsageCounter::Sessions]).map(count_datum);
-    "pg_stat_get_db_sessions_abandoned": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SessionsAbandoned]).map(count_datum);
-    "pg_stat_get_db_sessions_fatal": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SessionsFatal]).map(count_datum);
-    "pg_stat_get_db_sessions_killed": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SessionsKilled]).map(count_datum);
-    "pg_stat_get_db_session_time": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SessionUs]).map(milliseconds_datum);
-    "pg_stat_get_db_active_time": |env, _, args| sum_database_counters(env, args, &[UsageCounter::ActiveUs]).map(milliseconds_datum);
-    "pg_stat_get_db_idle_in_transaction_time": |env, _, args| sum_database_counters(env, args, &[UsageCounter::IdleInTransactionUs]).map(milliseconds_datum);
-    "pg_stat_get_db_blk_read_time": |env, _, args| sum_database_counters(env, args, &[UsageCounter::BlockReadUs]).map(milliseconds_datum);
-    "pg_stat_get_db_conflict_lock": |env, _, args| sum_database_counters(env, args, &[UsageCounter::LockConflicts]).map(count_datum);
-    "pg_stat_get_db_conflict_snapshot": |env, _, args| sum_database_counters(env, args, &[UsageCounter::SnapshotConflicts]).map(count_datum);
-    "pg_stat_get_db_conflict_all": |env, _, args| sum_database_counters(env, args, &[UsageCounter::LockConflicts, UsageCounter::SnapshotConflicts]).map(count_datum);
-    "pg_stat_get_db_stat_reset_time": database_reset_time;
-    "pg_stat_get_buf_alloc": |env, _, _| Ok(count_datum(Session::from_tx(env.tx).instance.totals().buffers.usage[UsageCounter::BlocksRead]));
-    "pg_stat_get_bgwriter_stat_reset_time": |env, _, _| Ok(reset_time(env, |totals| totals.buffers));
-    "pg_stat_get_checkpointer_stat_reset_time": |env, _, _| Ok(reset_time(env, |totals| totals.checkpointer));
+    "pg_stat_get_db_xact_commit"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::Commits]).map(count_datum);
+    "pg_stat_get_db_xact_rollback"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::Rollbacks]).map(count_datum);
+    "pg_stat_get_db_blocks_hit"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::BlocksHit]).map(count_datum);
+    "pg_stat_get_db_blocks_fetched"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::BlocksHit, UsageCounter::BlocksRead]).map(count_datum);
+    "pg_stat_get_db_tuples_returned"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::RowsReturned]).map(count_datum);
+    "pg_stat_get_db_tuples_fetched"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::RowsFetched]).map(count_datum);
+    "pg_stat_get_db_tuples_inserted"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::RowsInserted]).map(count_datum);
+    "pg_stat_get_db_tuples_updated"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::RowsUpdated]).map(count_datum);
+    "pg_stat_get_db_tuples_deleted"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::RowsDeleted]).map(count_datum);
+    "pg_stat_get_db_temp_files"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::TempFiles]).map(count_datum);
+    "pg_stat_get_db_temp_bytes"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::TempWrittenBytes]).map(count_datum);
+    "pg_stat_get_db_deadlocks"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::Deadlocks]).map(count_datum);
+    "pg_stat_get_db_sessions"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::Sessions]).map(count_datum);
+    "pg_stat_get_db_sessions_abandoned"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SessionsAbandoned]).map(count_datum);
+    "pg_stat_get_db_sessions_fatal"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SessionsFatal]).map(count_datum);
+    "pg_stat_get_db_sessions_killed"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SessionsKilled]).map(count_datum);
+    "pg_stat_get_db_session_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SessionUs]).map(milliseconds_datum);
+    "pg_stat_get_db_active_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::ActiveUs]).map(milliseconds_datum);
+    "pg_stat_get_db_idle_in_transaction_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::IdleInTransactionUs]).map(milliseconds_datum);
+    "pg_stat_get_db_blk_read_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::BlockReadUs]).map(milliseconds_datum);
+    "pg_stat_get_db_conflict_lock"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::LockConflicts]).map(count_datum);
+    "pg_stat_get_db_conflict_snapshot"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SnapshotConflicts]).map(count_datum);
+    "pg_stat_get_db_conflict_all"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::LockConflicts, UsageCounter::SnapshotConflicts]).map(count_datum);
+    "pg_stat_get_db_stat_reset_time"(&Instance): database_reset_time;
+    "pg_stat_get_buf_alloc"(&Instance): |instance, _, _, _| Ok(count_datum(instance.totals().buffers.usage[UsageCounter::BlocksRead]));
+    "pg_stat_get_bgwriter_stat_reset_time"(&Instance): |instance, _, _, _| Ok(reset_time(instance, |totals| totals.buffers));
+    "pg_stat_get_checkpointer_stat_reset_time"(&Instance): |instance, _, _, _| Ok(reset_time(instance, |totals| totals.checkpointer));
     "pg_stat_get_lastscan": |env, _, args| Ok(timestamp_or_null(with_read_stats(env, args[0].as_oid()?, RelationReadStats::last_scan_us)?.flatten()));
     "pg_stat_get_tuples_newpage_updated": |env, _, args| Ok(count_datum(table_counters(env, args)?.total_changes.new_page_updated));
     "pg_stat_get_xact_tuples_newpage_updated": |env, _, args| Ok(count_datum(xact_changes(env, args)?.new_page_updated));
@@ -99,9 +99,9 @@ pub(super) const COUNTER_FUNCTIONS: FunctionTable = session_functions! {
     "pg_stat_get_xact_function_self_time": |env, _, args| xact_function_statistic(env, args, |calls| milliseconds_datum(calls.self_time.as_micros() as u64));
     "pg_stat_have_stats": have_statistics;
     "pg_stat_reset_single_function_counters": |env, _, args| Ok(reset_function_statistics(env, Some(args[0].as_oid()?)));
-    "pg_stat_reset": reset_database;
-    "pg_stat_reset_shared": reset_shared;
-    "pg_stat_reset_single_table_counters": reset_one_relation;
+    "pg_stat_reset"(&Instance): reset_database;
+    "pg_stat_reset_shared"(&Instance): reset_shared;
+    "pg_stat_reset_single_table_counters"(&Instance): reset_one_relation;
 };
 
 #[rustfmt::skip]
@@ -128,7 +128,7 @@ pub(super) const BUILTINS: FunctionTable = answers! {
 };
 
 pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_stat_get_recovery_prefetch": recovery_prefetch_statistics;
+    "pg_stat_get_recovery_prefetch"(&Instance): recovery_prefetch_statistics;
 };
 
 type Env<'a> = StatementEnv<'a>;
@@ -235,28 +235,23 @@ fn sum_read_counters(env: &Env<'_>, args: &[Datum], counts: &[UsageCounter]) -> 
     Ok(count_datum(sum.unwrap_or(0)))
 }
 
-fn sum_database_counters(env: &Env<'_>, args: &[Datum], counts: &[UsageCounter]) -> PgResult<u64> {
-    let totals = Session::from_tx(env.tx).instance.totals();
+fn sum_database_counters(instance: &Instance, args: &[Datum], counts: &[UsageCounter]) -> PgResult<u64> {
+    let totals = instance.totals();
     Ok(totals
         .databases
         .get(&args[0].as_oid()?)
         .map_or(0, |total| counts.iter().map(|count| total.usage[*count]).sum()))
 }
 
-fn database_reset_time(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn database_reset_time(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(timestamp_or_null(
-        Session::from_tx(env.tx)
-            .instance
-            .totals()
-            .databases
-            .get(&args[0].as_oid()?)
-            .and_then(|total| total.reset_us),
+        instance.totals().databases.get(&args[0].as_oid()?).and_then(|total| total.reset_us),
     ))
 }
 
-fn reset_time(env: &Env<'_>, of: fn(&CumulativeStatistics) -> ResettableUsage) -> Datum {
-    let total = of(&Session::from_tx(env.tx).instance.totals());
-    timestamp_or_null(super::io_statistics::with_default_reset_time(env, total).reset_us)
+fn reset_time(instance: &Instance, of: fn(&CumulativeStatistics) -> ResettableUsage) -> Datum {
+    let total = of(&instance.totals());
+    timestamp_or_null(super::io_statistics::with_default_reset_time(instance, total).reset_us)
 }
 
 /// `pg_stat_have_stats`. A relation or database has statistics as long as it exists, and a function from its first
@@ -278,7 +273,7 @@ fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
             database == env.session_info.database
                 && !function_statistic(env, &[Datum::Oid(object)], |_| Datum::Void)?.is_null()
         }
-        "replslot" => (object as usize) < Session::from_tx(env.tx).txns().replication_slots().len(),
+        "replslot" => (object as usize) < env.session_info.shared.engine.txns().replication_slots().len(),
         "subscription" => env.catalog.scan::<PgSubscription>()?.iter().any(|row| row.oid == object),
         _ => {
             return Err(PgError::new(
@@ -295,31 +290,30 @@ fn reset_relation(env: &Env<'_>, database: Oid, relation: Oid) -> PgResult<()> {
 }
 
 /// Resets a relation's counters, and updates the reset time of its database, which is 0 for a shared catalog.
-fn reset_one_relation(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn reset_one_relation(
+    instance: &Instance,
+    env: &Env<'_>,
+    _: &Context<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
     let oid = args[0].as_oid()?;
     let database =
         env.catalog.relation_by_oid(oid)?.map_or(env.session_info.database, |table| table.database);
     reset_relation(env, database, oid)?;
     let now_us = redoubt_functions::timestamp::now_us();
-    Session::from_tx(env.tx).instance.totals().databases.entry(database).or_default().reset_us = Some(now_us);
+    instance.totals().databases.entry(database).or_default().reset_us = Some(now_us);
     Ok(Datum::Void)
 }
 
-fn reset_database(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn reset_database(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     for class in env.catalog.scan::<PgClass>()?.iter().filter(|class| !class.relisshared) {
         reset_relation(env, env.session_info.database, class.oid)?;
     }
-    Session::from_tx(env.tx)
-        .instance
-        .totals()
-        .databases
-        .entry(env.session_info.database)
-        .or_default()
-        .reset();
+    instance.totals().databases.entry(env.session_info.database).or_default().reset();
     Ok(reset_function_statistics(env, None))
 }
 
-fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn reset_shared(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let target = (!args[0].is_null()).then(|| args[0].as_str()).transpose()?;
     let known = Behavior::DetailedStatistics.choose::<&[&str]>(
         &["archiver", "bgwriter", "checkpointer", "io", "recovery_prefetch", "slru", "wal"],
@@ -332,7 +326,7 @@ fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
         ));
     }
     // The archiver's counters are not reset, because `/metrics` also reports them.
-    let mut totals = Session::from_tx(env.tx).instance.totals();
+    let mut totals = instance.totals();
     let CumulativeStatistics { wal, buffers, checkpointer, io, .. } = &mut *totals;
     let all = io.iter_mut().map(|total| ("io", total)).chain([
         ("wal", wal),
@@ -361,7 +355,12 @@ fn no_op(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }
 
-fn recovery_prefetch_statistics(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+fn recovery_prefetch_statistics(
+    instance: &Instance,
+    _: &Env<'_>,
+    _: &Context<'_>,
+    _: &[Datum],
+) -> PgResult<Rows> {
     let desc = make_tuple_desc(&[
         ("stats_reset", types::TIMESTAMPTZ),
         ("prefetch", types::INT8),
@@ -374,7 +373,7 @@ fn recovery_prefetch_statistics(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> 
         ("block_distance", types::INT4),
         ("io_depth", types::INT4),
     ]);
-    let mut fields = vec![Datum::TimestampTz(Session::from_tx(env.tx).instance.started_us())];
+    let mut fields = vec![Datum::TimestampTz(instance.started_us())];
     fields.extend(std::iter::repeat_n(Datum::Int8(0), 6));
     fields.extend(std::iter::repeat_n(Datum::Int4(0), 3));
     Ok(rows_from_vec(vec![make_row(&desc, fields)]))

@@ -19,7 +19,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "binary_coercible": binary_coercible;
     "get_columns_length": columns_length;
     "overpaid": overpaid;
-    "set_ttdummy": |env, _, args| Ok(Datum::Int4((!crate::session::Session::from_tx(env.tx).routine_caller().routines.is_ttdummy_disabled.replace(args[0].as_int4()? == 0)).into()));
+    "set_ttdummy"(&Session): |session, _, _, args| Ok(Datum::Int4((!session.routine_caller().routines.is_ttdummy_disabled.replace(args[0].as_int4()? == 0)).into()));
     // This function declares that the operator class has no options.
     "test_opclass_options_func": |_, _, _| Ok(Datum::Null);
     "reverse_name": |_, _, args| Ok(Datum::text(args[0].as_str()?.chars().rev().collect::<String>()));

@@ -15,20 +15,20 @@ use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! {
-    "query_to_xml": |env, context, args| map_to_xml(env, context, args, resolve_query, OutputParts::Data);
-    "query_to_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_query, OutputParts::Schema);
-    "query_to_xml_and_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_query, OutputParts::Both);
-    "cursor_to_xml": |env, context, args| map_to_xml(env, context, args, resolve_cursor, OutputParts::Data);
-    "cursor_to_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_cursor, OutputParts::Schema);
-    "table_to_xml": |env, context, args| map_to_xml(env, context, args, resolve_table, OutputParts::Data);
-    "table_to_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_table, OutputParts::Schema);
-    "table_to_xml_and_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_table, OutputParts::Both);
-    "schema_to_xml": |env, context, args| map_to_xml(env, context, args, resolve_schema, OutputParts::Data);
-    "schema_to_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_schema, OutputParts::Schema);
-    "schema_to_xml_and_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_schema, OutputParts::Both);
-    "database_to_xml": |env, context, args| map_to_xml(env, context, args, resolve_database, OutputParts::Data);
-    "database_to_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_database, OutputParts::Schema);
-    "database_to_xml_and_xmlschema": |env, context, args| map_to_xml(env, context, args, resolve_database, OutputParts::Both);
+    "query_to_xml"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_query, OutputParts::Data);
+    "query_to_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_query, OutputParts::Schema);
+    "query_to_xml_and_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_query, OutputParts::Both);
+    "cursor_to_xml"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_cursor, OutputParts::Data);
+    "cursor_to_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_cursor, OutputParts::Schema);
+    "table_to_xml"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_table, OutputParts::Data);
+    "table_to_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_table, OutputParts::Schema);
+    "table_to_xml_and_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_table, OutputParts::Both);
+    "schema_to_xml"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_schema, OutputParts::Data);
+    "schema_to_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_schema, OutputParts::Schema);
+    "schema_to_xml_and_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_schema, OutputParts::Both);
+    "database_to_xml"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_database, OutputParts::Data);
+    "database_to_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_database, OutputParts::Schema);
+    "database_to_xml_and_xmlschema"(&Session): |session, env, context, args| map_to_xml(session, env, context, args, resolve_database, OutputParts::Both);
 };
 
 /// The most memory needed to escape an XML namespace, as a multiple of its size. The same factor applies to writing the
@@ -43,6 +43,8 @@ enum OutputParts {
 }
 
 struct XmlMapper<'a> {
+    /// The session whose cursors can be mapped.
+    session: &'a Session,
     env: &'a StatementEnv<'a>,
     context: &'a CallContext<'a>,
     database: String,
@@ -68,6 +70,7 @@ enum Content {
 type ObjectResolver = fn(&XmlMapper<'_>, &[Datum]) -> PgResult<MappedObject>;
 
 fn map_to_xml(
+    session: &Session,
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     args: &[Datum],
@@ -81,8 +84,15 @@ fn map_to_xml(
     let (database, namespace) =
         (name_part(&session_info(context)?.database_name), escape_attribute(namespace));
     memory::check_allocation(NAMESPACE_MEMORY_FACTOR * namespace.len())?;
-    let mapping =
-        XmlMapper { env, context, database, includes_nulls: *nulls, is_table_forest: *forest, namespace };
+    let mapping = XmlMapper {
+        session,
+        env,
+        context,
+        database,
+        includes_nulls: *nulls,
+        is_table_forest: *forest,
+        namespace,
+    };
     let (object, mut out) = (find(&mapping, subject)?, String::new());
     match parts {
         OutputParts::Data => mapping.write_data(&object, None, true, &mut out)?,
@@ -116,11 +126,7 @@ fn resolve_query(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObje
 
 fn resolve_cursor(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObject> {
     let name = args[0].as_str()?;
-    let columns = Session::from_tx(mapping.env.tx)
-        .cursors
-        .borrow()
-        .get(name)
-        .map(|cursor| xml_columns(&cursor.columns));
+    let columns = mapping.session.cursors.borrow().get(name).map(|cursor| xml_columns(&cursor.columns));
     let columns = columns.ok_or_else(|| crate::cursor::cursor_not_found_error(name))?;
     let count = if let Some(Datum::Int4(count)) = args.get(1) { *count } else { 0 };
     Ok(MappedObject { path: Vec::new(), columns, content: Content::Cursor(name.into(), count.into()) })
@@ -215,7 +221,7 @@ impl XmlMapper<'_> {
             }
             Content::Cursor(name, count) => {
                 let direction = FetchDirection::Forward(*count);
-                Session::from_tx(self.env.tx)
+                self.session
                     .advance_cursor(name, direction, &mut |row, _| self.write_row(object, tags, row, out))?;
             }
             Content::Members(members) => {

@@ -6,6 +6,7 @@ use crate::functions::{
     FunctionTable, SetFunctionTable, make_record, make_row, make_tuple_desc, may_see_sessions,
     project_declared_rows, session_functions, session_sets,
 };
+use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::StoreWriter;
@@ -20,32 +21,35 @@ use redoubt_statement::env::StatementEnv as Env;
 use redoubt_txn::{LoggedCommit, SlotDefinition, SlotStatistics, SlotStatus};
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {
-    "pg_create_logical_replication_slot": create_logical_slot;
-    "pg_copy_logical_replication_slot_a": copy_logical_slot;
-    "pg_copy_logical_replication_slot_b": copy_logical_slot;
-    "pg_copy_logical_replication_slot_c": copy_logical_slot;
-    "pg_drop_replication_slot": |env, _, args| require_replication_role(env)?.drop_slot(args[0].as_str()?, false).map(|()| Datum::Void);
+    "pg_create_logical_replication_slot"(&Session): create_logical_slot;
+    "pg_copy_logical_replication_slot_a"(&Session): copy_logical_slot;
+    "pg_copy_logical_replication_slot_b"(&Session): copy_logical_slot;
+    "pg_copy_logical_replication_slot_c"(&Session): copy_logical_slot;
+    "pg_drop_replication_slot"(&Session): |session, env, _, args| {
+        require_replication_role(env)?;
+        session.drop_slot(args[0].as_str()?, false).map(|()| Datum::Void)
+    };
     "pg_get_replica_identity_index": identity_index;
     "redoubt_slot_lag_bytes": lag_bytes;
-    "pg_replication_slot_advance": advance_slot;
-    "pg_logical_emit_message_text": |env, _, args| emit_message(env, args, args[2].as_str()?.as_bytes());
-    "pg_logical_emit_message_bytea": |env, _, args| emit_message(env, args, args[2].as_bytes()?);
+    "pg_replication_slot_advance"(&Session): advance_slot;
+    "pg_logical_emit_message_text"(&Session): |session, env, _, args| emit_message(session, env, args, args[2].as_str()?.as_bytes());
+    "pg_logical_emit_message_bytea"(&Session): |session, env, _, args| emit_message(session, env, args, args[2].as_bytes()?);
     "pg_stat_get_replication_slot": slot_statistics;
     "pg_stat_reset_replication_slot": reset_statistics;
 };
 
 pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
     "pg_get_replication_slots": pg_get_replication_slots;
-    "pg_logical_slot_get_changes": |env, _, args| decode_slot_changes(env, args, true, false);
-    "pg_logical_slot_peek_changes": |env, _, args| decode_slot_changes(env, args, false, false);
-    "pg_logical_slot_get_binary_changes": |env, _, args| decode_slot_changes(env, args, true, true);
-    "pg_logical_slot_peek_binary_changes": |env, _, args| decode_slot_changes(env, args, false, true);
+    "pg_logical_slot_get_changes"(&Session): |session, env, _, args| decode_slot_changes(session, env, args, true, false);
+    "pg_logical_slot_peek_changes"(&Session): |session, env, _, args| decode_slot_changes(session, env, args, false, false);
+    "pg_logical_slot_get_binary_changes"(&Session): |session, env, _, args| decode_slot_changes(session, env, args, true, true);
+    "pg_logical_slot_peek_binary_changes"(&Session): |session, env, _, args| decode_slot_changes(session, env, args, false, true);
 };
 
-/// Returns the session, after checking that its role may use replication slots.
-fn require_replication_role<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
+/// Checks that the current role may use replication slots.
+fn require_replication_role(env: &Env<'_>) -> PgResult<()> {
     if env.catalog.may_replicate(env.session_info.user_oid())? {
-        return Ok(Session::from_tx(env.tx));
+        return Ok(());
     }
     Err(PgError::new(
         code::INSUFFICIENT_PRIVILEGE,
@@ -54,11 +58,8 @@ fn require_replication_role<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
 }
 
 fn slot_status(env: &Env<'_>, name: &str) -> PgResult<SlotStatus> {
-    let found = Session::from_tx(env.tx)
-        .txns()
-        .replication_slots()
-        .into_iter()
-        .find(|slot| slot.definition.name == name);
+    let txns = env.session_info.shared.engine.txns();
+    let found = txns.replication_slots().into_iter().find(|slot| slot.definition.name == name);
     found.ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"))
     })
@@ -75,9 +76,14 @@ fn slot_lsn_row(name: &Datum, column: &str, lsn: Lsn) -> Datum {
     make_record([("slot_name", NAME, name.clone()), (column, PG_LSN, Datum::Lsn(lsn.get()))])
 }
 
-fn create_logical_slot(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (session, name, plugin) =
-        (require_replication_role(env)?, args[0].as_str()?.into(), args[1].as_str()?.into());
+fn create_logical_slot(
+    session: &Session,
+    env: &Env<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    require_replication_role(env)?;
+    let (name, plugin) = (args[0].as_str()?.into(), args[1].as_str()?.into());
     reject_two_phase(args[3].as_bool()?)?;
     let definition = SlotDefinition {
         name,
@@ -89,8 +95,14 @@ fn create_logical_slot(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> Pg
     Ok(slot_lsn_row(&args[0], "lsn", session.create_slot(definition)?.lsn()))
 }
 
-fn copy_logical_slot(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let (session, source) = (require_replication_role(env)?, slot_status(env, args[0].as_str()?)?.definition);
+fn copy_logical_slot(
+    session: &Session,
+    env: &Env<'_>,
+    _: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    require_replication_role(env)?;
+    let source = slot_status(env, args[0].as_str()?)?.definition;
     session.check_slot_database(&source)?;
     let slot = session.reserve_slot(SlotDefinition {
         name: args[1].as_str()?.into(),
@@ -102,8 +114,8 @@ fn copy_logical_slot(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRe
     slot.start_as_copy_of(&source.name).map(|()| slot_lsn_row(&args[1], "lsn", slot.confirmed_lsn()))
 }
 
-fn advance_slot(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let session = require_replication_role(env)?;
+fn advance_slot(session: &Session, env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    require_replication_role(env)?;
     let Datum::Lsn(target @ 1..) = args[1] else {
         return Err(invalid_parameter_error("invalid target WAL LSN"));
     };
@@ -123,8 +135,8 @@ fn identity_index(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResul
     Ok(env.scope.replica_identity_index(&table)?.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
 }
 
-fn emit_message(env: &Env<'_>, args: &[Datum], content: &[u8]) -> PgResult<Datum> {
-    Session::from_tx(env.tx).check_not_in_recovery("pg_logical_emit_message()")?;
+fn emit_message(session: &Session, env: &Env<'_>, args: &[Datum], content: &[u8]) -> PgResult<Datum> {
+    session.check_not_in_recovery("pg_logical_emit_message()")?;
     let message = Message { prefix: args[1].as_str()?.into(), content: content.into() };
     Ok(Datum::Lsn(env.tx.log_message(&message, args[0].as_bool()?)?.get()))
 }
@@ -149,8 +161,14 @@ impl Sink for RowSink {
     }
 }
 
-fn decode_slot_changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> PgResult<Rows> {
-    let session = require_replication_role(env)?;
+fn decode_slot_changes(
+    session: &Session,
+    env: &Env<'_>,
+    args: &[Datum],
+    consumes: bool,
+    is_binary: bool,
+) -> PgResult<Rows> {
+    require_replication_role(env)?;
     if args[0].is_null() {
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "slot name must not be null"));
     }
@@ -196,7 +214,7 @@ fn plugin_options(array: &Datum) -> PgResult<Options> {
 /// `pg_get_replication_slots`. A slot does not hold back the removal of row versions, so it has no `xmin`.
 fn pg_get_replication_slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let limit = retention_bytes(&env.tx.settings.borrow());
-    let rows = Session::from_tx(env.tx).txns().replication_slots().into_iter().map(|slot| {
+    let rows = env.session_info.shared.engine.txns().replication_slots().into_iter().map(|slot| {
         let room = limit.zip(slot.retained_bytes).map(|(limit, retained)| limit as i64 - retained as i64);
         make_record([
             ("slot_name", NAME, Datum::text(slot.definition.name)),
@@ -256,7 +274,7 @@ fn slot_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
 }
 
 fn reset_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let txns = Session::from_tx(env.tx).txns();
+    let txns = env.session_info.shared.engine.txns();
     let reset = SlotStatistics { reset_time_us: Some(timestamp::now_us()), ..SlotStatistics::default() };
     for slot in
         if args[0].is_null() { txns.replication_slots() } else { vec![slot_status(env, args[0].as_str()?)?] }
@@ -267,9 +285,9 @@ fn reset_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
 }
 
 /// Returns the rows of the replication connections for `pg_stat_get_wal_senders`.
-pub(crate) fn wal_sender_rows(env: &Env<'_>) -> PgResult<Vec<Datum>> {
+pub(crate) fn wal_sender_rows(instance: &Instance, env: &Env<'_>) -> PgResult<Vec<Datum>> {
     let mut rows = Vec::new();
-    for (pid, activity) in Session::from_tx(env.tx).instance.activities() {
+    for (pid, activity) in instance.activities() {
         let Some(progress) = activity.wal_sender_progress else { continue };
         let is_shown = may_see_sessions(env, activity.user)?;
         let shown = |value| if is_shown { value } else { Datum::Null };

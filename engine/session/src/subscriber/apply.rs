@@ -102,14 +102,15 @@ impl TableMap {
     /// Applies an Insert, Update, Delete or Truncate message. A change to a row that does not exist is skipped.
     pub(super) fn apply(
         &mut self,
-        tx: Transaction<'_>,
+        session: &Session,
         action: u8,
         mut message: MessageReader<'_>,
         final_lsn: u64,
     ) -> PgResult<()> {
         if action == b'T' {
-            return self.truncate(tx, message, final_lsn);
+            return self.truncate(session, message, final_lsn);
         }
+        let tx = session.tx();
         let run_as_owner = self.run_as_owner;
         let Some(target) = self.target_table(tx, message.u32()?, final_lsn)? else { return Ok(()) };
         let changed = with_apply_role(tx, &target.relation, run_as_owner, || {
@@ -122,7 +123,7 @@ impl TableMap {
             (b'D', Ok(0)) => Conflict::DeleteMissing,
             _ => return changed.map(drop),
         };
-        let subscriptions = &Session::from_tx(tx).instance.subscriptions;
+        let subscriptions = &session.instance.subscriptions;
         subscriptions.with_status(self.subscription, |status| status.conflicts[conflict as usize] += 1);
         changed.map(drop)
     }
@@ -131,10 +132,11 @@ impl TableMap {
     /// exist only on the subscriber are never truncated.
     fn truncate(
         &mut self,
-        tx: Transaction<'_>,
+        session: &Session,
         mut message: MessageReader<'_>,
         final_lsn: u64,
     ) -> PgResult<()> {
+        let tx = session.tx();
         let (count, flags, mut names) = (message.u32()?, message.u8()?, Vec::new());
         let (run_as_owner, mut tables) = (self.run_as_owner, Vec::new());
         for _ in 0..count {
@@ -155,7 +157,7 @@ impl TableMap {
             check_no_truncate_triggers(tx, &tables)?;
         }
         with_apply_role(tx, first, run_as_owner || is_mixed, || {
-            run_utility(Session::from_tx(tx), &sql, &mut CapturedOutput::default())
+            run_utility(session, &sql, &mut CapturedOutput::default())
         })
     }
 

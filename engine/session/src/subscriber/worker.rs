@@ -307,7 +307,7 @@ impl ApplyStream<'_> {
             (b'w', b'Y' | b'O', _) => {}
             (b'w', _, Some(final_lsn)) if final_lsn == self.definition.row.subskiplsn => {}
             (b'w', action, Some(final_lsn)) => {
-                self.tables.apply(self.session.tx(), action, message, final_lsn)?;
+                self.tables.apply(self.session, action, message, final_lsn)?;
                 self.tables.current_remote_oid = None;
             }
             _ => return Err(protocol_violation_error()),
