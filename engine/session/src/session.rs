@@ -3,6 +3,7 @@
 use crate::CancelSecret;
 use crate::extended::PreparedStatement;
 use crate::instance::{Instance, Registration};
+use crate::login::LoginInfo;
 use crate::login_settings::LoginRoles;
 use crate::portals::Portals;
 use crate::startup_options::apply_startup_settings;
@@ -16,7 +17,7 @@ use redoubt_statement::block::{BlockState, TransactionBlock};
 use redoubt_statement::client::Client;
 use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::session_info::{EncryptionInfo, SessionInfo, Users};
-use redoubt_statement::settings::{Parameter, SessionSettings};
+use redoubt_statement::settings::{Parameter, SessionSettings, Settings};
 use redoubt_statement::text_map::BoundedTextMap;
 use redoubt_statement::transaction::StatementState;
 use redoubt_txn::{Backend, Interrupt, Txn};
@@ -162,11 +163,7 @@ impl Session {
             &database_name,
             start.bypasses_login_checks,
         )?;
-        let mut settings = (*instance.settings()).clone();
-        let warnings = found.apply_stored_settings(&mut settings, roles);
-        apply_startup_settings(&mut settings, &start.parameters, found.superuser, roles)?;
-        settings.set_internal(Parameter::SessionAuthorization, &user);
-        settings.set_internal(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
+        let (settings, warnings) = Self::initial_settings(instance, &start, &user, &found, roles)?;
         let replication = crate::replication::admit_replication_connection(
             instance,
             &registration,
@@ -228,6 +225,23 @@ impl Session {
         };
         session.apply_timeouts();
         Ok(session)
+    }
+
+    /// Returns the settings that a session starts with: the server's, then those stored for the role and the database,
+    /// then the startup packet's. Also returns the warnings about stored settings that could not be applied.
+    fn initial_settings(
+        instance: &Instance,
+        start: &SessionStart,
+        user: &str,
+        found: &LoginInfo,
+        roles: &mut LoginRoles,
+    ) -> PgResult<(Settings, Vec<PgError>)> {
+        let mut settings = (*instance.settings()).clone();
+        let warnings = found.apply_stored_settings(&mut settings, roles);
+        apply_startup_settings(&mut settings, &start.parameters, found.superuser, roles)?;
+        settings.set_internal(Parameter::SessionAuthorization, user);
+        settings.set_internal(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
+        Ok((settings, warnings))
     }
 
     /// Returns the user and the database that the startup packet names. The database defaults to the user's name.
