@@ -13,6 +13,7 @@ use redoubt_statement::session_info::SessionInfo;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, LazyLock};
 
+mod acl;
 mod activity;
 mod archive;
 mod aurora;
@@ -183,6 +184,7 @@ fn text_or_null(text: Option<impl Into<Arc<str>>>) -> Datum {
 /// All tables of scalar session functions.
 static FUNCTION_TABLES: &[FunctionTable] = &[
     SESSION_FUNCTIONS,
+    acl::BUILTINS,
     activity::BUILTINS,
     archive::BUILTINS,
     clock::BUILTINS,
@@ -229,6 +231,7 @@ static FUNCTION_TABLES: &[FunctionTable] = &[
 ];
 
 static SET_FUNCTION_TABLES: &[SetFunctionTable] = &[
+    acl::SET_FUNCTIONS,
     activity::SET_FUNCTIONS,
     aurora::SET_FUNCTIONS,
     column_cache::SET_FUNCTIONS,
@@ -239,7 +242,6 @@ static SET_FUNCTION_TABLES: &[SetFunctionTable] = &[
     objects::SET_FUNCTIONS,
     parameters::SET_FUNCTIONS,
     partitions::SET_FUNCTIONS,
-    privileges::SET_FUNCTIONS,
     remote::SET_FUNCTIONS,
     replication::SET_FUNCTIONS,
     server::SET_FUNCTIONS,
