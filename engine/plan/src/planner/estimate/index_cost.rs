@@ -91,19 +91,7 @@ impl LevelPlanner<'_, '_> {
         } else {
             1.0
         };
-        let all_scans = scans * loops;
-        let mut total = if all_scans > 1.0 {
-            let fetched = pages_fetched(
-                settings,
-                pages * all_scans,
-                index_pages,
-                index_pages,
-                self.total_table_pages(),
-            );
-            fetched * settings.random_page_cost / loops
-        } else {
-            pages * settings.random_page_cost
-        };
+        let mut total = self.index_page_cost(index_pages, pages, scans, loops);
         let mut startup = self.operands_cost(conditions)?;
         let operators = settings.cpu_operator_cost * conditions.len() as f64;
         total += startup + tuples * scans * (settings.cpu_index_tuple_cost + operators);
@@ -129,6 +117,25 @@ impl LevelPlanner<'_, '_> {
         startup += descent;
         total += scans * descent;
         Ok(IndexCost { startup, total, selectivity, correlation })
+    }
+
+    /// The cost of reading `pages` of an index in each of a scan's `scans` searches. If the scan is repeated `loops`
+    /// times, this is the average, because later searches find pages in the cache.
+    fn index_page_cost(&self, index_pages: f64, pages: f64, scans: f64, loops: f64) -> f64 {
+        let settings = self.builder.ctx.settings;
+        let all_scans = scans * loops;
+        if all_scans > 1.0 {
+            let fetched = pages_fetched(
+                settings,
+                pages * all_scans,
+                index_pages,
+                index_pages,
+                self.total_table_pages(),
+            );
+            fetched * settings.random_page_cost / loops
+        } else {
+            pages * settings.random_page_cost
+        }
     }
 
     /// The cost of computing, once, the values that the conditions compare with.

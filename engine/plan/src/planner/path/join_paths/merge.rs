@@ -160,12 +160,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
         let clauses = || keys.iter().map(|(_, clause)| clause);
-        let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
-        for (key, _) in keys {
-            if !order.iter().any(|known| known.equivalence_class == key.equivalence_class) {
-                order.push(*key);
-            }
-        }
+        let order = outer_sort_order(keys);
         let rest = || pair.clauses.iter().filter(|clause| !clauses().any(|key| Rc::ptr_eq(key, clause)));
         if matches!(pair.join_type, JoinType::Right | JoinType::Full)
             && rest().any(|clause| !clause.relids.is_empty())
@@ -256,6 +251,18 @@ impl LevelPlanner<'_, '_> {
         }
         path::order_satisfies(&inner.order, &order)
     }
+}
+
+/// Returns the order that the outer input needs: the merge keys, with each equivalence class only once.
+#[inline]
+fn outer_sort_order(keys: &[(PathKey, Rc<Clause>)]) -> SmallVec<[PathKey; 4]> {
+    let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
+    for (key, _) in keys {
+        if !order.iter().any(|known| known.equivalence_class == key.equivalence_class) {
+            order.push(*key);
+        }
+    }
+    order
 }
 
 /// Returns the merge keys that match a prefix of `order`, in that order.
