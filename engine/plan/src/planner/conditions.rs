@@ -7,5 +7,6 @@ pub(crate) mod equivalence;
 pub(crate) mod exclusion;
 pub(crate) mod implication;
 pub(crate) mod or_restrictions;
+pub(crate) mod outer_join_constants;
 pub(crate) mod pruning;
 pub(crate) mod row_security;

@@ -1,5 +1,7 @@
 //! A fixture for the tests of rewrites. It analyzes a statement against the catalogs of a new database.
 
+use super::level::JoinTree;
+use super::prep::prepare::build_join_tree;
 use crate::builder::Builder;
 use crate::{CatalogReader, PlannerCache, PlannerContext, PlannerHost, PlannerSettings, SampledTable};
 use redoubt_analyze::query::Query;
@@ -13,7 +15,7 @@ use std::sync::Arc;
 /// Analyzes and renumbers the statement, and calls `rewrite` with the result.
 pub(super) fn with_analyzed_query<T>(
     sql: &str,
-    rewrite: impl FnOnce(&Builder<'_>, Query) -> PgResult<T>,
+    rewrite: impl FnOnce(&mut Builder<'_>, Query) -> PgResult<T>,
 ) -> T {
     thread_local! {
         static CATALOG: MemoryCatalog = MemoryCatalog::new();
@@ -35,9 +37,48 @@ pub(super) fn with_analyzed_query<T>(
         };
         let mut builder = Builder::new(&context);
         builder.flatten_statement(&mut query)?;
-        rewrite(&builder, query)
+        rewrite(&mut builder, query)
     };
     CATALOG.with(run).expect(sql)
+}
+
+/// Applies `rewrite` to the join tree of each statement, and compares the result's shape with the expected one, such as
+/// `(a Left b), c`. In a statement, `$a`, `$b` and `$c` stand for tables with the unique key `id` and the columns `x` and `y`.
+pub(super) fn check_join_trees(
+    cases: &[(&str, &str)],
+    rewrite: impl Fn(&mut Builder<'_>, &mut Query, JoinTree) -> PgResult<JoinTree>,
+) {
+    let shapes = cases.iter().map(|&(case, _)| {
+        let sql = ["a", "b", "c"].iter().fold(case.to_owned(), |sql, name| {
+            sql.replace(&format!("${name}"), &format!("pg_catalog.pg_cast {name}(id, x, y)"))
+        });
+        let shape = with_analyzed_query(&sql, |builder, mut query| {
+            let tree = build_join_tree(std::mem::take(&mut query.jointree));
+            let tree = rewrite(builder, &mut query, tree)?;
+            Ok(tree_shape(builder, &tree))
+        });
+        (case, shape)
+    });
+    let wrong = Vec::from_iter(
+        shapes
+            .zip(cases)
+            .filter(|((_, shape), (_, expected))| shape != expected)
+            .map(|((case, shape), (_, expected))| format!("{case}: expected {expected}, found {shape}")),
+    );
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// Prints the joins of a tree without their conditions.
+fn tree_shape(builder: &Builder<'_>, tree: &JoinTree) -> String {
+    match tree {
+        JoinTree::Rel(range) => builder.ranges[*range].alias.to_string(),
+        JoinTree::From { items, .. } => {
+            Vec::from_iter(items.iter().map(|item| tree_shape(builder, item))).join(", ")
+        }
+        JoinTree::Join { join, left, right, .. } => {
+            format!("({} {join:?} {})", tree_shape(builder, left), tree_shape(builder, right))
+        }
+    }
 }
 
 #[derive(Default)]

@@ -122,6 +122,8 @@ pub(crate) struct BaseRel {
     pub pushed_or_clauses: Vec<usize>,
     /// The relations of this query level that this relation refers to laterally.
     pub lateral_relids: RelSet,
+    /// Whether placeholders read the relation's hidden presence column, which its scan must then set.
+    pub has_presence_column: bool,
     pub paths: Vec<Rc<Path>>,
 }
 
@@ -146,6 +148,7 @@ impl BaseRel {
             pushed_or_clauses: Vec::new(),
             memoize_keys: Vec::new(),
             lateral_relids: RelSet::new(),
+            has_presence_column: false,
             paths: Vec::new(),
         }
     }
@@ -197,14 +200,6 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub from_rels: RelSet,
     /// The range-table entries that some outer join may null-extend.
     pub nullable_rels: RelSet,
-    /// The columns, as (range-table index, attribute number), that are referenced too often to be replaced by
-    /// placeholder expressions in a pull-up.
-    pub heavily_referenced_columns: Vec<(usize, i16)>,
-    /// Subqueries that are not pulled up, because the copies of their columns would be too large.
-    pub oversized_subqueries: RelSet,
-    /// The relations that have a hidden presence column. Placeholders read it to find out whether an outer join has
-    /// null-extended the relation.
-    pub placeholder_rels: RelSet,
     pub special_joins: Vec<SpecialJoin>,
     pub equivalence_classes: Vec<EquivalenceClass>,
     /// The conditions that refer to no relation, and so are tested only once.

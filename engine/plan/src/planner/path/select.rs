@@ -6,7 +6,10 @@ use crate::builder::Builder;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, Level, LevelPlanner, PlannedLevel};
 use crate::planner::path::{Path, PathKind};
+use crate::planner::prep::grouped_subquery::join_grouped_subqueries;
+use crate::planner::prep::join_removal::remove_useless_joins;
 use crate::planner::prep::prepare;
+use crate::planner::prep::pullup::pull_up;
 use crate::planner::prep::pushdown::is_plain_union_all;
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
@@ -27,9 +30,6 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             local_ranges: RelSet::new(),
             from_rels: RelSet::new(),
             nullable_rels: RelSet::new(),
-            heavily_referenced_columns: Vec::new(),
-            oversized_subqueries: RelSet::new(),
-            placeholder_rels: RelSet::new(),
             special_joins: Vec::new(),
             equivalence_classes: Vec::new(),
             constant_quals: Vec::new(),
@@ -55,18 +55,24 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         crate::planner::prep::pushdown::move_having_to_where(self.builder, &mut self.query)?;
         self.copy_having_to_where();
         self.apply_limit_to_tuple_fraction();
-        let tree = self.prepare_join_tree()?;
-        let paths = self.plan_from(tree)?;
+        let (tree, placeholder_rels) = self.prepare_join_tree()?;
+        let paths = self.plan_from(tree, &placeholder_rels)?;
         let paths = self.plan_above_joins(paths)?;
-        Ok(self.finish_level(paths))
+        Ok(self.finish_level(paths, placeholder_rels))
     }
 
     /// Plans the scans and joins of FROM and WHERE.
-    pub(crate) fn plan_from(&mut self, tree: JoinTree) -> PgResult<Vec<Rc<Path>>> {
+    pub(crate) fn plan_from(&mut self, tree: JoinTree, placeholder_rels: &RelSet) -> PgResult<Vec<Rc<Path>>> {
         self.from_rels = tree.relids();
         for range in self.from_rels.iter().collect::<Vec<_>>() {
             self.add_base_rel(range)?;
             self.add_security_quals(range)?;
+        }
+        for range in placeholder_rels.iter() {
+            // The relation may have been pulled up or removed since its placeholders were made.
+            if let Some(base) = self.base_rels.get_mut(&range) {
+                base.has_presence_column = true;
+            }
         }
         let items = self.deconstruct_join_tree(tree)?;
         self.check_pushed_join_conditions()?;
@@ -195,7 +201,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     }
 
     /// Collects the data of the level that later steps need.
-    pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>) -> PlannedLevel {
+    pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>, placeholder_rels: RelSet) -> PlannedLevel {
         let query = std::mem::replace(&mut self.query, empty_query());
         let trees = self
             .base_rels
@@ -211,26 +217,27 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             row_marks: query.row_marks,
             from_rels: self.from_rels.clone(),
             local_ranges: self.local_ranges.clone(),
-            placeholder_rels: self.placeholder_rels.clone(),
+            placeholder_rels,
         };
         PlannedLevel { level: Rc::new(level), paths }
     }
 
-    /// Simplifies FROM and WHERE by pulling up subqueries, and by reducing or removing outer joins.
-    pub(crate) fn prepare_join_tree(&mut self) -> PgResult<JoinTree> {
+    /// Simplifies FROM and WHERE by pulling up subqueries, and by reducing or removing outer joins. Also returns the
+    /// relations that need a presence column for placeholders.
+    pub(crate) fn prepare_join_tree(&mut self) -> PgResult<(JoinTree, RelSet)> {
         let mut jointree = std::mem::take(&mut self.query.jointree);
         if let Some(condition) = &mut jointree.quals {
             self.builder.convert_large_arrays_to_joins(condition)?;
         }
         let tree = prepare::build_join_tree(jointree);
-        let mut tree = self.pull_up(tree)?;
+        let (mut tree, placeholder_rels) = pull_up(self.builder, &mut self.query, tree)?;
         if self.builder.ctx.settings.decorrelates_aggregates {
-            self.join_grouped_subqueries(&mut tree)?;
+            join_grouped_subqueries(self.builder, &mut self.query, &mut tree)?;
         }
-        self.remove_useless_joins(&mut tree)?;
+        remove_useless_joins(self.builder, &self.query, &mut tree)?;
         self.local_ranges = tree.relids();
         self.narrow_used_columns(&mut tree);
-        Ok(tree)
+        Ok((tree, placeholder_rels))
     }
 
     /// Removes the columns that only dropped subquery outputs read from the referenced columns of tables and UNION ALL

@@ -43,7 +43,7 @@ impl LevelPlanner<'_, '_> {
             paths = self.plan_sort(paths)?;
         }
         let paths = self.plan_locks_and_limit(paths)?;
-        Ok(self.finish_level(paths))
+        Ok(self.finish_level(paths, RelSet::new()))
     }
 
     fn set_operation_path(&mut self, tree: &SetOperation, result: usize) -> PgResult<Rc<Path>> {
@@ -346,7 +346,7 @@ impl LevelPlanner<'_, '_> {
                 distinct_keys,
             },
         });
-        Ok(self.finish_level(vec![path]))
+        Ok(self.finish_level(vec![path], RelSet::new()))
     }
 }
 

@@ -1,16 +1,24 @@
 //! Decorrelates subqueries by computing them for all keys at once and joining the result.
 //!
+//! ```sql
+//! SELECT (SELECT count(*) FROM b WHERE b.x = a.x) FROM a
+//! -- becomes
+//! SELECT coalesce(g.n, 0) FROM a LEFT JOIN (SELECT x, count(*) AS n FROM b GROUP BY x) g ON g.x = a.x
+//! ```
+//!
 //! This applies if only equalities link the subquery to the outer row, and it has one result per key: it aggregates, is
 //! an EXISTS, or finds its row by a unique key. The rewrite also computes groups that no outer row needs, so nothing in
 //! the subquery may be volatile or able to fail.
 
+use super::range_table::add_subquery;
+use super::reduce_outer_joins::reduce_outer_joins;
 use crate::builder::{Builder, column_var};
 use crate::join::JoinType;
 use crate::metadata::IndexColumn;
 use crate::planner::conditions::clause::{as_binary_operator, split_conjuncts};
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::inspect;
-use crate::planner::level::{JoinTree, LevelPlanner};
+use crate::planner::level::JoinTree;
 use crate::planner::plan::sublink::{outer_ranges, simplify_exists};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
@@ -45,124 +53,126 @@ enum SubqueryResult {
     UniqueRow,
 }
 
-impl LevelPlanner<'_, '_> {
-    /// Converts the subqueries in conditions and in the select list to joins.
-    pub(crate) fn join_grouped_subqueries(&mut self, tree: &mut JoinTree) -> PgResult<()> {
-        let query = &self.query;
-        if query.command != CommandType::Select || !query.row_marks.is_empty() {
-            return Ok(());
-        }
-        let is_grouped = query.has_aggs || !query.group_by.is_empty() || query.grouping_sets.is_some();
-        let keys = rewritable_group_keys(query);
-        let mut targets = std::mem::take(&mut self.query.target_list);
-        let (mut known, mut done) = (Vec::new(), Ok(()));
-        self.join_subqueries_in_conditions(tree, &mut known)?;
-        for (at, target) in targets.iter_mut().enumerate() {
-            let is_grouped = is_grouped && !keys.contains(&at);
-            visit::rewrite(&mut target.expr, 0, &mut |node, depth| {
-                let is_of_rows =
-                    !is_grouped || matches!(node, Expr::Aggregate(own) if own.levels_up == depth);
-                if is_of_rows && done.is_ok() {
-                    done = self.join_subqueries_in_expr(node, tree, &mut known);
-                }
-                !is_of_rows && !matches!(node, Expr::SubLink(_))
-            });
-        }
-        self.query.target_list = targets;
-        if !matches!(tree, JoinTree::From { .. }) {
-            *tree = JoinTree::From { items: vec![take_tree(tree)], quals: Vec::new() };
-        }
-        super::prepare::reduce_outer_joins(tree);
-        done
+/// Converts the subqueries in conditions and in the select list to joins.
+pub(crate) fn join_grouped_subqueries(
+    builder: &mut Builder<'_>,
+    parent: &mut Query,
+    tree: &mut JoinTree,
+) -> PgResult<()> {
+    if parent.command != CommandType::Select || !parent.row_marks.is_empty() {
+        return Ok(());
     }
+    let is_grouped = parent.has_aggs || !parent.group_by.is_empty() || parent.grouping_sets.is_some();
+    let keys = rewritable_group_keys(parent);
+    let mut targets = std::mem::take(&mut parent.target_list);
+    let (mut known, mut done) = (Vec::new(), Ok(()));
+    join_subqueries_in_conditions(builder, parent, tree, &mut known)?;
+    for (at, target) in targets.iter_mut().enumerate() {
+        let is_grouped = is_grouped && !keys.contains(&at);
+        visit::rewrite(&mut target.expr, 0, &mut |node, depth| {
+            let is_of_rows = !is_grouped || matches!(node, Expr::Aggregate(own) if own.levels_up == depth);
+            if is_of_rows && done.is_ok() {
+                done = join_subqueries_in_expr(builder, parent, node, tree, &mut known);
+            }
+            !is_of_rows && !matches!(node, Expr::SubLink(_))
+        });
+    }
+    parent.target_list = targets;
+    if !matches!(tree, JoinTree::From { .. }) {
+        *tree = JoinTree::From { items: vec![take_tree(tree)], quals: Vec::new() };
+    }
+    reduce_outer_joins(tree);
+    done
+}
 
-    fn join_subqueries_in_conditions(
-        &mut self,
-        tree: &mut JoinTree,
-        known: &mut Vec<JoinedSubquery>,
-    ) -> PgResult<()> {
-        let mut quals = match tree {
-            JoinTree::Rel(_) => return Ok(()),
-            JoinTree::From { items, quals } => {
-                items
-                    .iter_mut()
-                    .try_for_each(|item| self.join_subqueries_in_conditions(item, &mut Vec::new()))?;
-                std::mem::take(quals)
+fn join_subqueries_in_conditions(
+    builder: &mut Builder<'_>,
+    parent: &mut Query,
+    tree: &mut JoinTree,
+    known: &mut Vec<JoinedSubquery>,
+) -> PgResult<()> {
+    let mut quals = match tree {
+        JoinTree::Rel(_) => return Ok(()),
+        JoinTree::From { items, quals } => {
+            items
+                .iter_mut()
+                .try_for_each(|item| join_subqueries_in_conditions(builder, parent, item, &mut Vec::new()))?;
+            std::mem::take(quals)
+        }
+        JoinTree::Join { left, right, .. } => {
+            join_subqueries_in_conditions(builder, parent, left, &mut Vec::new())?;
+            return join_subqueries_in_conditions(builder, parent, right, &mut Vec::new());
+        }
+    };
+    quals.iter_mut().try_for_each(|qual| join_subqueries_in_expr(builder, parent, qual, tree, known))?;
+    match tree {
+        JoinTree::From { quals: own, .. } => *own = quals,
+        joined => *joined = JoinTree::From { items: vec![take_tree(joined)], quals },
+    }
+    Ok(())
+}
+
+/// Replaces the subqueries in an expression over `tree` by columns of grouped subqueries that are joined to it.
+fn join_subqueries_in_expr(
+    builder: &mut Builder<'_>,
+    parent: &mut Query,
+    expr: &mut Expr,
+    tree: &mut JoinTree,
+    known: &mut Vec<JoinedSubquery>,
+) -> PgResult<()> {
+    let mut done = Ok(());
+    visit::rewrite(expr, 0, &mut |node, _| {
+        let Expr::SubLink(link) = node else { return done.is_ok() };
+        if !known.iter().any(|(known, _)| known == &**link) {
+            match builder.as_grouped_subquery(link, &tree.relids()) {
+                Ok(grouped) => known.extend(
+                    grouped.map(|it| ((**link).clone(), join_grouped_subquery(builder, parent, it, tree))),
+                ),
+                Err(error) => done = Err(error),
             }
-            JoinTree::Join { left, right, .. } => {
-                self.join_subqueries_in_conditions(left, &mut Vec::new())?;
-                return self.join_subqueries_in_conditions(right, &mut Vec::new());
-            }
+        }
+        if let Some((_, value)) = known.iter().find(|(known, _)| known == &**link) {
+            *node = value.clone();
+        }
+        false
+    });
+    done
+}
+
+fn join_grouped_subquery(
+    builder: &mut Builder<'_>,
+    parent: &mut Query,
+    GroupedSubquery { query, correlation_equalities, result }: GroupedSubquery,
+    tree: &mut JoinTree,
+) -> Expr {
+    let columns: Vec<ColumnType> = query.target_list.iter().map(|entry| entry.expr.ty()).collect();
+    let range = add_subquery(builder, parent, query, &columns, "EXPR_subquery");
+    builder.referenced_columns.insert(range, (1..=columns.len() as i16).collect());
+    let mut next = (1..).zip(columns).map(|(attno, ty)| column_var(range, attno, ty));
+    let first_key = next.clone().next().expect("a subquery is linked by a key");
+    let linked = correlation_equalities.into_iter().zip(next.by_ref()).map(|((mut call, side), key)| {
+        call.args[side] = key;
+        Expr::Call(Box::new(call))
+    });
+    let (quals, right) = (linked.collect(), Box::new(JoinTree::Rel(range)));
+    *tree = JoinTree::Join { join: JoinType::Left, left: Box::new(take_tree(tree)), right, quals };
+    let mut value = match result {
+        SubqueryResult::Aggregates(value) => value,
+        SubqueryResult::Exists => {
+            return Expr::IsNull { arg: Box::new(first_key), negated: true, row: false };
+        }
+        SubqueryResult::UniqueRow => return next.next().expect("the value has a column"),
+    };
+    visit::rewrite(&mut value, 0, &mut |node, _| {
+        let Expr::Aggregate(aggregate) = node else { return true };
+        let (column, ty) = (next.next().expect("each aggregate has a column"), aggregate.ty);
+        *node = match &*aggregate.name {
+            "count" => Expr::Coalesce { args: vec![column, Expr::Const { value: Datum::Int8(0), ty }], ty },
+            _ => column,
         };
-        quals.iter_mut().try_for_each(|qual| self.join_subqueries_in_expr(qual, tree, known))?;
-        match tree {
-            JoinTree::From { quals: own, .. } => *own = quals,
-            joined => *joined = JoinTree::From { items: vec![take_tree(joined)], quals },
-        }
-        Ok(())
-    }
-
-    /// Replaces the subqueries in an expression over `tree` by columns of grouped subqueries that are joined to it.
-    fn join_subqueries_in_expr(
-        &mut self,
-        expr: &mut Expr,
-        tree: &mut JoinTree,
-        known: &mut Vec<JoinedSubquery>,
-    ) -> PgResult<()> {
-        let mut done = Ok(());
-        visit::rewrite(expr, 0, &mut |node, _| {
-            let Expr::SubLink(link) = node else { return done.is_ok() };
-            if !known.iter().any(|(known, _)| known == &**link) {
-                match self.builder.as_grouped_subquery(link, &tree.relids()) {
-                    Ok(grouped) => known
-                        .extend(grouped.map(|it| ((**link).clone(), self.join_grouped_subquery(it, tree)))),
-                    Err(error) => done = Err(error),
-                }
-            }
-            if let Some((_, value)) = known.iter().find(|(known, _)| known == &**link) {
-                *node = value.clone();
-            }
-            false
-        });
-        done
-    }
-
-    fn join_grouped_subquery(
-        &mut self,
-        GroupedSubquery { query, correlation_equalities, result }: GroupedSubquery,
-        tree: &mut JoinTree,
-    ) -> Expr {
-        let columns: Vec<ColumnType> = query.target_list.iter().map(|entry| entry.expr.ty()).collect();
-        let range = self.add_subquery(query, &columns, "EXPR_subquery");
-        self.builder.referenced_columns.insert(range, (1..=columns.len() as i16).collect());
-        let mut next = (1..).zip(columns).map(|(attno, ty)| column_var(range, attno, ty));
-        let first_key = next.clone().next().expect("a subquery is linked by a key");
-        let linked = correlation_equalities.into_iter().zip(next.by_ref()).map(|((mut call, side), key)| {
-            call.args[side] = key;
-            Expr::Call(Box::new(call))
-        });
-        let (quals, right) = (linked.collect(), Box::new(JoinTree::Rel(range)));
-        *tree = JoinTree::Join { join: JoinType::Left, left: Box::new(take_tree(tree)), right, quals };
-        let mut value = match result {
-            SubqueryResult::Aggregates(value) => value,
-            SubqueryResult::Exists => {
-                return Expr::IsNull { arg: Box::new(first_key), negated: true, row: false };
-            }
-            SubqueryResult::UniqueRow => return next.next().expect("the value has a column"),
-        };
-        visit::rewrite(&mut value, 0, &mut |node, _| {
-            let Expr::Aggregate(aggregate) = node else { return true };
-            let (column, ty) = (next.next().expect("each aggregate has a column"), aggregate.ty);
-            *node = match &*aggregate.name {
-                "count" => {
-                    Expr::Coalesce { args: vec![column, Expr::Const { value: Datum::Int8(0), ty }], ty }
-                }
-                _ => column,
-            };
-            false
-        });
-        value
-    }
+        false
+    });
+    value
 }
 
 /// A subquery that was converted to a join, and the expression that replaces it.
@@ -356,4 +366,25 @@ fn new_target_entry(expr: Expr) -> TargetEntry {
         _ => "key".into(),
     };
     TargetEntry { expr, name, junk: false, target_attno: 0, origin: (0, 0) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::planner::fixture::check_join_trees;
+
+    #[test]
+    fn subqueries_linked_by_equalities_become_left_joins() {
+        let cases = [
+            ("SELECT (SELECT count(*) FROM $b WHERE b.x = a.x) FROM $a", "(a Left EXPR_subquery)"),
+            ("SELECT EXISTS (SELECT FROM $b WHERE b.x = a.x) FROM $a", "(a Left EXPR_subquery)"),
+            ("SELECT (SELECT b.y FROM $b WHERE b.x = a.x) FROM $a", "a"),
+            ("SELECT (SELECT count(*) FROM $b WHERE b.x < a.x) FROM $a", "a"),
+            ("SELECT (SELECT count(*) FROM $b WHERE b.x = a.x AND random() < 0.5) FROM $a", "a"),
+        ];
+        check_join_trees(&cases, |builder, query, mut tree| {
+            join_grouped_subqueries(builder, query, &mut tree)?;
+            Ok(tree)
+        });
+    }
 }

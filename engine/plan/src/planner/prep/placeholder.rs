@@ -1,5 +1,11 @@
 //! Placeholders: computed columns of a subquery that is pulled up below an outer join.
 //!
+//! ```sql
+//! SELECT s.one FROM a LEFT JOIN (SELECT x, 1 AS one FROM b) s ON a.x = s.x
+//! -- becomes, in effect,
+//! SELECT CASE WHEN b.presence THEN 1 END FROM a LEFT JOIN b ON a.x = b.x
+//! ```
+//!
 //! Such a column must be NULL where the join finds no row, even if it is `1` or `coalesce(x, 0)`. One relation of the
 //! subquery, the *witness*, therefore gets a hidden *presence* column. It is true in all rows of that relation, and
 //! outer joins set it to NULL like any other column. An [`Expr::Placeholder`] has its value only where the presence
@@ -10,7 +16,7 @@
 use crate::builder::Builder;
 use crate::join::JoinType;
 use crate::node::NodeId;
-use crate::planner::level::{JoinTree, Level, LevelPlanner};
+use crate::planner::level::{JoinTree, Level};
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
 use crate::program::{Program, Step};
@@ -60,42 +66,47 @@ pub(crate) fn presence_relation(query: &Query) -> Option<usize> {
     query.jointree.items.iter().find_map(find_in_item)
 }
 
-impl LevelPlanner<'_, '_> {
-    pub(crate) fn can_become_placeholder(&self, value: &Expr) -> bool {
-        let max_cost = MAX_COST_IN_OPERATORS * self.builder.ctx.settings.cpu_operator_cost;
-        !super::pullup::has_outer_aggregate(value)
-            && self.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
-    }
+/// Whether a value is cheap enough to compute at each use, and has no aggregate of an outer query level.
+pub(crate) fn can_become_placeholder(builder: &Builder<'_>, value: &Expr) -> bool {
+    let max_cost = MAX_COST_IN_OPERATORS * builder.ctx.settings.cpu_operator_cost;
+    !super::pullup::has_outer_aggregate(value)
+        && builder.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
+}
 
-    /// Records the columns of a pulled-up subquery's relations that now have too many copies.
-    pub(crate) fn record_heavily_referenced_columns(&mut self, tree: &mut JoinTree, of: &RelSet) {
-        let mut copies = BTreeMap::<_, usize>::new();
-        let mut count = |node: &Expr, _| {
-            if let Expr::Var(var) = node
-                && of.contains(var.rt)
-            {
-                *copies.entry((var.rt, var.attno)).or_default() += 1;
-            }
-            true
-        };
-        visit::visit_query(&self.query, 0, &mut count);
-        super::pullup::for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut count));
-        copies.retain(|_, count| *count > MAX_COPIES);
-        self.heavily_referenced_columns.extend(copies.into_keys());
-    }
-
-    /// Replaces placeholders by their plain values wherever no outer join can have null-extended the relation that they
-    /// test. Index matching and estimates need the plain value. The scan of the tested relation needs it too, because
-    /// it sets its presence column only after evaluating its conditions.
-    pub(crate) fn unwrap_placeholders(&mut self, tree: &mut JoinTree) {
-        if self.placeholder_rels.is_empty() {
-            return;
+/// Returns the columns of a pulled-up subquery's relations that now have too many copies.
+pub(crate) fn heavily_referenced_columns(
+    query: &Query,
+    tree: &mut JoinTree,
+    of: &RelSet,
+) -> impl Iterator<Item = (usize, i16)> + use<> {
+    let mut copies = BTreeMap::<_, usize>::new();
+    let mut count = |node: &Expr, _| {
+        if let Expr::Var(var) = node
+            && of.contains(var.rt)
+        {
+            *copies.entry((var.rt, var.attno)).or_default() += 1;
         }
-        let mut present = self.placeholder_rels.clone();
-        unwrap_in_tree(tree, &mut present);
-        visit::rewrite_query(&mut self.query, 0, &mut |node, _| unwrap_placeholder(node, &present));
-        self.placeholder_rels = self.placeholder_rels.difference(&present);
+        true
+    };
+    visit::visit_query(query, 0, &mut count);
+    super::pullup::for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut count));
+    copies.retain(|_, count| *count > MAX_COPIES);
+    copies.into_keys()
+}
+
+/// Replaces placeholders by their plain values wherever no outer join can have null-extended the relation that they
+/// test. Index matching and estimates need the plain value. The scan of the tested relation needs it too, because
+/// it sets its presence column only after evaluating its conditions.
+///
+/// Removes the relations that no longer need a presence column from `placeholder_rels`.
+pub(crate) fn unwrap_placeholders(query: &mut Query, tree: &mut JoinTree, placeholder_rels: &mut RelSet) {
+    if placeholder_rels.is_empty() {
+        return;
     }
+    let mut present = placeholder_rels.clone();
+    unwrap_in_tree(tree, &mut present);
+    visit::rewrite_query(query, 0, &mut |node, _| unwrap_placeholder(node, &present));
+    *placeholder_rels = placeholder_rels.difference(&present);
 }
 
 /// Replaces placeholders by their plain values in a join tree's conditions, visiting joins in their written order.

@@ -1,9 +1,7 @@
-//! Normalizes the join tree: right joins become left joins, subqueries and EXISTS are pulled up, and outer joins are
-//! reduced if their null-extended rows would be rejected.
+//! Builds the join tree from FROM and WHERE. Right joins become left joins.
 
 use super::common_conjuncts::split_canonical_conjuncts;
 use crate::join::JoinType;
-use crate::planner::inspect;
 use crate::planner::level::JoinTree;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
@@ -53,63 +51,6 @@ fn convert_from_item(item: FromItem) -> JoinTree {
                 JoinKind::Full => (JoinType::Full, left, right),
             };
             JoinTree::Join { join, left, right, quals: list }
-        }
-    }
-}
-
-/// Turns outer joins into inner ones (or FULL into LEFT) where a condition above rejects the rows
-/// they would null-extend (`reduce_outer_joins` in PostgreSQL's prepjointree.c).
-pub(crate) fn reduce_outer_joins(tree: &mut JoinTree) {
-    reduce_subtree(tree, &mut Vec::new());
-}
-
-fn reduce_subtree(tree: &mut JoinTree, above: &mut Vec<Expr>) {
-    match tree {
-        JoinTree::Rel(_) => {}
-        JoinTree::From { items, quals } => {
-            let depth = above.len();
-            above.extend(quals.iter().cloned());
-            items.iter_mut().for_each(|item| reduce_subtree(item, above));
-            above.truncate(depth);
-        }
-        JoinTree::Join { join, left, right, quals } => {
-            let (left_rels, right_rels) = (left.relids(), right.relids());
-            let rejects = |rels: &crate::planner::relset::RelSet| {
-                above
-                    .iter()
-                    .any(|qual| rels.iter().any(|rel| inspect::rejects_nulls(qual, &|var| var.rt == rel)))
-            };
-            let (rejects_left, rejects_right) = (rejects(&left_rels), rejects(&right_rels));
-            match *join {
-                JoinType::Left if rejects_right => *join = JoinType::Inner,
-                JoinType::Full if rejects_left && rejects_right => *join = JoinType::Inner,
-                // A row whose left side is missing is rejected: only left rows are preserved.
-                JoinType::Full if rejects_left => *join = JoinType::Left,
-                JoinType::Full if rejects_right => {
-                    *join = JoinType::Left;
-                    std::mem::swap(left, right);
-                }
-                _ => {}
-            }
-            let depth = above.len();
-            match *join {
-                JoinType::Inner | JoinType::Semi => {
-                    above.extend(quals.iter().cloned());
-                    reduce_subtree(left, above);
-                    reduce_subtree(right, above);
-                }
-                JoinType::Left | JoinType::Anti => {
-                    // The join's own condition does not remove rows of its preserved side.
-                    reduce_subtree(left, above);
-                    let mut own = quals.clone();
-                    reduce_subtree(right, &mut own);
-                }
-                _ => {
-                    reduce_subtree(left, &mut Vec::new());
-                    reduce_subtree(right, &mut Vec::new());
-                }
-            }
-            above.truncate(depth);
         }
     }
 }

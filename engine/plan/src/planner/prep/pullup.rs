@@ -1,5 +1,11 @@
 //! Pulls up simple subqueries in FROM into the enclosing query.
 //!
+//! ```sql
+//! SELECT s.z FROM (SELECT x + 1 AS z FROM a WHERE y > 0) s WHERE s.z < 9
+//! -- becomes
+//! SELECT x + 1 FROM a WHERE y > 0 AND x + 1 < 9
+//! ```
+//!
 //! This follows `pull_up_subqueries` in PostgreSQL's src/backend/optimizer/prep/prepjointree.c. Range-table numbers are
 //! statement-wide, so an expression that moves up is unchanged. Only the references to the subquery's columns are
 //! replaced.
@@ -10,10 +16,14 @@ use super::common_conjuncts::split_canonical_conjuncts;
 use super::copies::{self, ColumnUses};
 use super::placeholder;
 use super::prepare::build_join_tree;
+use super::range_table::move_ranges_to_level;
+use super::reduce_outer_joins::reduce_outer_joins;
+use super::sublink_joins::pull_up_sublinks;
+use crate::builder::Builder;
 use crate::join::JoinType;
 use crate::metadata::Rewrite;
 use crate::planner::inspect;
-use crate::planner::level::{JoinTree, LevelPlanner};
+use crate::planner::level::JoinTree;
 use crate::planner::path::base::empty_query;
 use crate::planner::plan::sublink::outer_ranges;
 use crate::planner::relset::RelSet;
@@ -22,62 +32,51 @@ use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
-use std::sync::Arc;
 
-impl LevelPlanner<'_, '_> {
-    /// Pulls up the subqueries that can be joined directly instead of being run separately.
-    pub(crate) fn pull_up(&mut self, tree: JoinTree) -> PgResult<JoinTree> {
-        let tree = self.pull_up_sublinks(tree, &RelSet::new());
-        self.builder.convert_constant_relations(&mut self.query);
-        // Keep the whole tree in one place, so that substitutions reach all of it.
-        let mut holder = tree;
-        self.pull_up_subqueries(&mut holder)?;
-        // A subquery that is not pulled up locks its own rows.
-        let ranges = &self.builder.ranges;
-        self.query.row_marks.retain(|mark| matches!(ranges[mark.rt].kind, RangeKind::Relation { .. }));
-        Ok(holder)
-    }
+/// Pulls up the subqueries that can be joined directly instead of being run separately. Returns the new tree, and the
+/// relations that need a presence column for placeholders.
+pub(crate) fn pull_up(
+    builder: &mut Builder<'_>,
+    query: &mut Query,
+    tree: JoinTree,
+) -> PgResult<(JoinTree, RelSet)> {
+    let mut tree = pull_up_sublinks(builder, query, tree, &RelSet::new());
+    builder.convert_constant_relations(query);
+    let mut state = PullUp {
+        builder,
+        query,
+        heavily_referenced_columns: Vec::new(),
+        oversized_subqueries: RelSet::new(),
+        placeholder_rels: RelSet::new(),
+    };
+    state.pull_up_subqueries(&mut tree)?;
+    // A subquery that is not pulled up locks its own rows.
+    let ranges = &state.builder.ranges;
+    state.query.row_marks.retain(|mark| matches!(ranges[mark.rt].kind, RangeKind::Relation { .. }));
+    Ok((tree, state.placeholder_rels))
+}
 
-    /// Returns the call of a FROM item that is a single function that does not return a set.
-    pub(crate) fn scalar_function_call(&self, range: usize) -> Option<&Expr> {
-        scalar_function_call(&self.query.rtable[self.builder.local_range_indexes[range]])
-    }
+/// The state of pulling up the subqueries of one query level.
+struct PullUp<'p, 'a> {
+    builder: &'p mut Builder<'a>,
+    query: &'p mut Query,
+    /// The columns, as (range-table index, attribute number), that are referenced too often to be replaced by
+    /// placeholder expressions in a pull-up.
+    heavily_referenced_columns: Vec<(usize, i16)>,
+    /// Subqueries that are not pulled up, because the copies of their columns would be too large.
+    oversized_subqueries: RelSet,
+    /// The relations that have a hidden presence column. Placeholders read it to find out whether an outer join has
+    /// null-extended the relation.
+    placeholder_rels: RelSet,
+}
 
-    /// Adds a subquery as a range-table entry of this level.
-    pub(crate) fn add_subquery(&mut self, query: Query, columns: &[ColumnType], alias: &str) -> usize {
-        let range = self.builder.ranges.len();
-        let names: Vec<std::sync::Arc<str>> =
-            query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.name.clone()).collect();
-        self.builder.ranges.push(PlanRange {
-            sample: None,
-            alias: alias.into(),
-            column_names: names.clone(),
-            column_types: columns.to_vec(),
-            kind: RangeKind::Subquery,
-            parent: None,
-        });
-        self.builder.local_range_indexes.push(self.query.rtable.len());
-        self.query.rtable.push(synthetic_entry(RteKind::Subquery(Box::new(query)), alias, names, columns));
-        range
-    }
-
-    /// Moves the range-table entries of a pulled-up tree to this level.
-    pub(crate) fn move_ranges_to_level(&mut self, tree: &JoinTree, from: &mut Query) {
-        for range in tree.relids().iter() {
-            let local = self.builder.local_range_indexes[range];
-            let kind = std::mem::replace(&mut from.rtable[local].kind, RteKind::Join);
-            let entry = RangeTblEntry { kind, ..from.rtable[local].clone() };
-            self.builder.local_range_indexes[range] = self.query.rtable.len();
-            self.query.rtable.push(entry);
-        }
-    }
-
+impl PullUp<'_, '_> {
     fn pull_up_subqueries(&mut self, tree: &mut JoinTree) -> PgResult<()> {
         // Repeat, because reducing an outer join allows pull-ups on its nullable side, and those may allow further
         // reductions.
         loop {
-            super::prepare::reduce_outer_joins(tree);
-            self.unwrap_placeholders(tree);
+            reduce_outer_joins(tree);
+            placeholder::unwrap_placeholders(self.query, tree, &mut self.placeholder_rels);
             if let Some(range) = self.move_lateral_conditions_to_join(tree, &tree.relids()) {
                 self.pull_up_subquery(tree, range)?;
             } else if self.find_simple_subquery(tree, false, false, None).is_none() {
@@ -90,10 +89,10 @@ impl LevelPlanner<'_, '_> {
                     self.pull_up_subquery(tree, range)?;
                 }
             }
-            self.unwrap_placeholders(tree);
+            placeholder::unwrap_placeholders(self.query, tree, &mut self.placeholder_rels);
             // Columns may have become constants.
-            self.fold_tree(tree)?;
-            self.builder.fold_pulled_up_targets(&mut self.query)?;
+            fold_tree(self.builder, tree)?;
+            self.builder.fold_pulled_up_targets(self.query)?;
         }
     }
 
@@ -102,7 +101,7 @@ impl LevelPlanner<'_, '_> {
         let entry = &self.query.rtable[self.builder.local_range_indexes[range]];
         let RteKind::Subquery(query) = &entry.kind else { return false };
         let mut uses = ColumnUses::new(range);
-        visit::visit_query(&self.query, 0, &mut |node, _| uses.count_reference(node));
+        visit::visit_query(self.query, 0, &mut |node, _| uses.count_reference(node));
         if let Some(tree) = tree {
             for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut |node, _| uses.count_reference(node)));
         }
@@ -167,35 +166,6 @@ impl LevelPlanner<'_, '_> {
             return None;
         }
         Some(lateral)
-    }
-
-    fn fold_tree(&self, tree: &mut JoinTree) -> PgResult<()> {
-        let quals = match tree {
-            JoinTree::Rel(_) => return Ok(()),
-            JoinTree::From { items, quals } => {
-                items.iter_mut().try_for_each(|item| self.fold_tree(item))?;
-                quals
-            }
-            JoinTree::Join { join, left, right, quals } => {
-                self.fold_tree(left)?;
-                self.fold_tree(right)?;
-                // A full join needs its equalities as they are.
-                if *join == JoinType::Full {
-                    return Ok(());
-                }
-                quals
-            }
-        };
-        for mut qual in std::mem::take(quals) {
-            self.builder.fold_condition(&mut qual)?;
-            // Drop the conditions after a false one, because they may rely on it, as in `n <> 0 AND 1 / n > x`.
-            let is_last = inspect::is_false_or_null(&qual);
-            split_canonical_conjuncts(qual, quals);
-            if is_last {
-                break;
-            }
-        }
-        Ok(())
     }
 
     /// Whether an expression is a column of these relations, possibly under casts that preserve NULL.
@@ -326,7 +296,7 @@ impl LevelPlanner<'_, '_> {
             seen.push(&target.expr);
             let may_compute = may_compute && !self.heavily_referenced_columns.contains(&(range, attno));
             if !(self.is_column_of_rels(&target.expr, &from)
-                || may_compute && self.can_become_placeholder(&target.expr))
+                || may_compute && placeholder::can_become_placeholder(self.builder, &target.expr))
             {
                 return false;
             }
@@ -358,7 +328,7 @@ impl LevelPlanner<'_, '_> {
             witness.iter().flat_map(|_| &values).map(|value| self.is_column_of_rels(value, &from)),
         );
         let inner = build_join_tree(std::mem::take(&mut query.jointree));
-        self.move_ranges_to_level(&inner, &mut query);
+        move_ranges_to_level(self.builder, self.query, &inner, &mut query);
         if lateral {
             // The subquery's lateral references now belong to its FROM items.
             for adopted in inner.relids().iter() {
@@ -366,7 +336,7 @@ impl LevelPlanner<'_, '_> {
             }
         }
         let beside = if lateral { tree.relids() } else { RelSet::new() };
-        let inner = self.pull_up_sublinks(inner, &beside);
+        let inner = pull_up_sublinks(self.builder, self.query, inner, &beside);
         let mut inner = Some(inner);
         replace_rel(tree, range, &mut inner);
         let names = &self.builder.ranges[range].column_names;
@@ -403,12 +373,43 @@ impl LevelPlanner<'_, '_> {
             }
             true
         };
-        visit::rewrite_query(&mut self.query, 0, &mut replace_node);
+        visit::rewrite_query(self.query, 0, &mut replace_node);
         if witness.is_some() {
-            self.record_heavily_referenced_columns(tree, &from);
+            self.heavily_referenced_columns
+                .extend(placeholder::heavily_referenced_columns(self.query, tree, &from));
         }
         Ok(())
     }
+}
+
+/// Folds the constants in the conditions of a tree.
+fn fold_tree(builder: &Builder<'_>, tree: &mut JoinTree) -> PgResult<()> {
+    let quals = match tree {
+        JoinTree::Rel(_) => return Ok(()),
+        JoinTree::From { items, quals } => {
+            items.iter_mut().try_for_each(|item| fold_tree(builder, item))?;
+            quals
+        }
+        JoinTree::Join { join, left, right, quals } => {
+            fold_tree(builder, left)?;
+            fold_tree(builder, right)?;
+            // A full join needs its equalities as they are.
+            if *join == JoinType::Full {
+                return Ok(());
+            }
+            quals
+        }
+    };
+    for mut qual in std::mem::take(quals) {
+        builder.fold_condition(&mut qual)?;
+        // Drop the conditions after a false one, because they may rely on it, as in `n <> 0 AND 1 / n > x`.
+        let is_last = inspect::is_false_or_null(&qual);
+        split_canonical_conjuncts(qual, quals);
+        if is_last {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Whether an outer join in the query, or something below it, refers to the enclosing query. After pull-up, that
@@ -541,7 +542,8 @@ pub(crate) fn for_each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
     }
 }
 
-pub(super) fn scalar_function_call(entry: &RangeTblEntry) -> Option<&Expr> {
+/// Returns the call of a FROM item that is a single function that does not return a set.
+pub(crate) fn scalar_function_call(entry: &RangeTblEntry) -> Option<&Expr> {
     let RteKind::Function { functions, .. } = &entry.kind else { return None };
     if let [only] = &functions[..]
         && !inspect::returns_set(&only.call)
@@ -552,32 +554,5 @@ pub(super) fn scalar_function_call(entry: &RangeTblEntry) -> Option<&Expr> {
     }
 }
 
-/// Builds a range-table entry that the planner adds to a query.
-pub(crate) fn synthetic_entry(
-    kind: RteKind,
-    alias: &str,
-    column_names: Vec<Arc<str>>,
-    columns: &[ColumnType],
-) -> RangeTblEntry {
-    RangeTblEntry {
-        kind,
-        alias: alias.into(),
-        column_names,
-        columns: columns.to_vec(),
-        lateral: false,
-        security_barrier: false,
-        security_quals: Vec::new(),
-        in_from_clause: false,
-        required_perms: Perms(0),
-        selected_columns: Vec::new(),
-        modified_columns: Vec::new(),
-        also_updated: Vec::new(),
-        perms_relid: 0,
-        check_as_user: 0,
-        for_invoker: false,
-        repeats_name: false,
-        repeats_columns: false,
-        sample: None,
-        only: false,
-    }
-}
+#[cfg(test)]
+mod tests;

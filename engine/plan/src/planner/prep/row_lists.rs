@@ -3,7 +3,7 @@
 //!
 //! The equalities and the casts of the values must be immutable.
 
-use super::pullup::synthetic_entry;
+use super::range_table::synthetic_entry;
 use crate::builder::column_var;
 use crate::planner::conditions::clause::as_binary_operator;
 use crate::planner::conditions::equivalence::strip_relabel;

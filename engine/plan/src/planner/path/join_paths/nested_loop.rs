@@ -2,6 +2,7 @@
 
 use super::memoize::CacheKeys;
 use super::*;
+use crate::planner::prep::pullup::scalar_function_call;
 
 /// The row estimate below which a nested loop appears cheaper than a hash join.
 const LOW_ROW_ESTIMATE: f64 = 5.0;
@@ -79,7 +80,7 @@ impl LevelPlanner<'_, '_> {
     fn has_unreliable_low_estimate(&self, path: &Path) -> bool {
         path.rows < LOW_ROW_ESTIMATE
             && !self.is_table_scan(path)
-            && !matches!(path.kind, PathKind::Function { range, .. } if self.scalar_function_call(range).is_some())
+            && !matches!(path.kind, PathKind::Function { range, .. } if scalar_function_call(&self.query.rtable[self.builder.local_range_indexes[range]]).is_some())
     }
 
     fn try_nested_loop_path(

@@ -46,7 +46,7 @@ impl LevelPlanner<'_, '_> {
         let columns = Vec::from_iter(tables.iter().flat_map(|range| self.builder.used_columns(range)));
         self.query.row_marks.is_empty()
             && self.from_rels.iter().all(|range| self.builder.modifying_command(range).is_none())
-            && !self.placeholder_rels.overlaps(tables)
+            && !tables.iter().any(|range| self.base_rels[&range].has_presence_column)
             && columns.len() <= MAX_REMOTE_COLUMNS
             && columns.iter().all(|attno| *attno > 0)
     }
