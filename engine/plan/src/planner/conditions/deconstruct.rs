@@ -6,6 +6,7 @@
 //! src/backend/optimizer/README, "Valid OUTER JOIN Optimizations".
 
 use super::clause::{Clause, as_binary_operator};
+use super::equivalence::equality_info;
 use crate::join::JoinType;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, LevelPlanner, SpecialJoin};
@@ -333,7 +334,9 @@ impl LevelPlanner<'_, '_> {
             } else {
                 return Ok(None);
             };
-            if operator == 0 || self.equality_info(call, operator)?.is_none() || properties::is_volatile(qual)
+            if operator == 0
+                || equality_info(self.builder, call, operator)?.is_none()
+                || properties::is_volatile(qual)
             {
                 return Ok(None);
             }
@@ -466,7 +469,7 @@ impl LevelPlanner<'_, '_> {
             left_relids = self.local_relids(&call.args[0]);
             right_relids = self.local_relids(&call.args[1]);
             if !properties::is_volatile(&expr) {
-                equality = self.equality_info(call, operator)?;
+                equality = equality_info(self.builder, call, operator)?;
             }
         }
         self.clause_count += 1;

@@ -8,6 +8,7 @@
 pub(crate) mod key;
 
 use super::clause::{Clause, Equality};
+use crate::builder::Builder;
 use crate::equal::exprs_equal;
 use crate::metadata::operator_call;
 use crate::planner::level::LevelPlanner;
@@ -446,7 +447,7 @@ impl LevelPlanner<'_, '_> {
                     self.builder.cast_key_operand(a.expr, a.type_oid)?,
                     self.builder.cast_key_operand(b.expr, b.type_oid)?,
                 );
-                let Some(expr) = self.operator_expr(operator, a, b, collation)? else {
+                let Some(expr) = operator_expr(self.builder, operator, a, b, collation)? else {
                     return Ok(None);
                 };
                 self.make_derived_clause(expr, class)?
@@ -456,27 +457,27 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(clause))
     }
 
-    /// Builds a call of an operator on two expressions of its operand types.
-    pub(crate) fn operator_expr(
-        &self,
-        operator: Oid,
-        left: Expr,
-        right: Expr,
-        collation: Oid,
-    ) -> PgResult<Option<Expr>> {
-        operator_call(self.builder.ctx.catalog, operator, left, right, collation)
-    }
-
     fn make_derived_clause(&mut self, expr: Expr, class: usize) -> PgResult<Rc<Clause>> {
         let mut clause = self.make_clause(expr, true, false, None, RelSet::new())?;
         clause.equivalence_class = Some(class);
         Ok(Rc::new(clause))
     }
+}
 
-    /// Returns the equality information of an operator call, if it can be used as a join key.
-    pub(crate) fn equality_info(&self, call: &Call, operator: Oid) -> PgResult<Option<Equality>> {
-        self.builder.resolve_equality(call, operator)
-    }
+/// Builds a call of an operator on two expressions of its operand types.
+pub(crate) fn operator_expr(
+    builder: &Builder<'_>,
+    operator: Oid,
+    left: Expr,
+    right: Expr,
+    collation: Oid,
+) -> PgResult<Option<Expr>> {
+    operator_call(builder.ctx.catalog, operator, left, right, collation)
+}
+
+/// Returns the equality information of an operator call, if it can be used as a join key.
+pub(crate) fn equality_info(builder: &Builder<'_>, call: &Call, operator: Oid) -> PgResult<Option<Equality>> {
+    builder.resolve_equality(call, operator)
 }
 
 /// Strips COLLATE and the casts that do not change the datum. A cast from an integer to `oid` does change it.

@@ -2,8 +2,10 @@
 //! (`relation_excluded_by_constraints` in PostgreSQL's plancat.c, `predicate_refuted_by` in predtest.c).
 
 use super::clause::{Clause, as_binary_operator, split_conjuncts};
-use super::equivalence::strip_relabel;
+use super::equivalence::{operator_expr, strip_relabel};
 use super::implication::compare_constants;
+use super::implication::{as_comparison, implies};
+use crate::builder::Builder;
 use crate::equal::exprs_equal;
 use crate::metadata::{ConstraintExclusion, Rewrite};
 use crate::partition::SATISFIES_HASH_PARTITION_OID;
@@ -89,16 +91,16 @@ impl LevelPlanner<'_, '_> {
             if is_cheap(&clause.expr)
                 || constraints.iter().any(|own| restricts_tested_column(&own.expr, &clause.expr))
             {
-                split_conjuncts(self.expand_array_ops(&clause.expr)?, &mut wanted);
+                split_conjuncts(expand_array_ops(self.builder, &clause.expr)?, &mut wanted);
             }
         }
         let mut known = Vec::new();
         for constraint in constraints {
             let mut parts = Vec::new();
             split_conjuncts(map_to_range(&constraint.expr, range), &mut parts);
-            parts.retain(|part| self.holds_for_stored_rows(part));
+            parts.retain(|part| holds_for_stored_rows(self.builder, part));
             for part in parts {
-                let expr = self.expand_array_ops(&part)?;
+                let expr = expand_array_ops(self.builder, &part)?;
                 if self.is_refuted_by_hash_bound(&expr, &wanted)? {
                     return Ok(true);
                 }
@@ -109,16 +111,6 @@ impl LevelPlanner<'_, '_> {
         let compared = wanted.iter().filter(|expr| is_cheap(expr)).take(MAX_COMPARED_CONDITIONS);
         known.extend(compared.map(|expr| KnownCondition { expr: expr.clone(), is_never_null: true }));
         self.conditions_contradict(&known, &wanted, 0, MAX_OR_EXPANSION_DEPTH)
-    }
-
-    /// Whether a constraint is certain to still be true for the stored rows that once passed it. For example,
-    /// `expires > now()` is not.
-    fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
-        let is_exact = |var: &Var| {
-            matches!(nests_bpchar_or_oidvector_domain(self.builder.ctx.env, var.type_oid), Ok(false))
-        };
-        matches!(properties::is_reproducible(constraint, self.builder.ctx.env), Ok(true))
-            && !visit::any_node(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
     }
 
     /// Whether a hash partition cannot contain the key values that the conditions require.
@@ -155,7 +147,7 @@ impl LevelPlanner<'_, '_> {
                 if catalog.operator_strategy(operator, column.family)?.is_none() {
                     continue;
                 }
-                given = self.as_comparison(condition)?.filter(|found| {
+                given = as_comparison(self.builder, condition)?.filter(|found| {
                     found.strategy == EQUAL_STRATEGY
                         && found.order.type_oid == ty.type_oid
                         && found.order.collator.is_none_or(|collator| collator.deterministic)
@@ -235,11 +227,11 @@ impl LevelPlanner<'_, '_> {
             }
             Expr::Not(excluded) => {
                 let conditions: Vec<&Expr> = wanted.iter().collect();
-                self.implies(&conditions, excluded)
+                implies(self.builder, &conditions, excluded)
             }
             _ => {
                 for condition in wanted {
-                    if self.is_contradiction(known, never_null, condition)? {
+                    if is_contradiction(self.builder, known, never_null, condition)? {
                         return Ok(true);
                     }
                 }
@@ -247,104 +239,112 @@ impl LevelPlanner<'_, '_> {
             }
         }
     }
+}
 
-    fn is_contradiction(&self, known: &Expr, never_null: bool, wanted: &Expr) -> PgResult<bool> {
-        if TruthTable::from_condition(wanted).refutes(TruthTable::from_condition(known), never_null) {
-            return Ok(true);
-        }
-        if let Expr::IsNull { arg, negated: false, row: false } = wanted
-            && let Expr::Var(null) = strip_relabel(arg)
-        {
-            let of_null = |var: &Var| var.rt == null.rt && var.attno == null.attno;
-            return Ok(never_null && inspect::rejects_nulls(known, &of_null));
-        }
-        if let Expr::IsNull { arg, negated: false, row: false } = known
-            && let Expr::Var(null) = strip_relabel(arg)
-        {
-            let of_null = |var: &Var| var.rt == null.rt && var.attno == null.attno;
-            return Ok(inspect::rejects_nulls(wanted, &of_null));
-        }
-        if as_binary_operator(known).is_none() {
-            return Ok(false);
-        }
-        if self.are_negations(known, wanted)? {
-            return Ok(true);
-        }
-        let Some(b) = self.as_comparison(wanted)? else { return Ok(false) };
-        let Some(a) = self.as_comparison(known)? else { return Ok(false) };
-        if a.family != b.family || !exprs_equal(&a.column, &b.column) {
-            return Ok(false);
-        }
-        let order = compare_constants(self.builder.ctx.env, &a, &b)?;
-        Ok(order.is_some_and(|order| comparisons_contradict(a.strategy, b.strategy, order)))
-    }
+/// Whether a constraint is certain to still be true for the stored rows that once passed it. For example,
+/// `expires > now()` is not.
+fn holds_for_stored_rows(builder: &Builder<'_>, constraint: &Expr) -> bool {
+    let is_exact =
+        |var: &Var| matches!(nests_bpchar_or_oidvector_domain(builder.ctx.env, var.type_oid), Ok(false));
+    matches!(properties::is_reproducible(constraint, builder.ctx.env), Ok(true))
+        && !visit::any_node(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
+}
 
-    /// Whether two comparisons negate each other, like `x <> 1` and `x = 1`.
-    fn are_negations(&self, a: &Expr, b: &Expr) -> PgResult<bool> {
-        let (Some((one, first)), Some((other, second))) = (as_binary_operator(a), as_binary_operator(b))
-        else {
-            return Ok(false);
-        };
-        if !self.builder.have_same_equality(one.input_collation, other.input_collation)
-            || !one.args.iter().zip(&other.args).all(|(a, b)| exprs_equal(a, b))
-        {
-            return Ok(false);
-        }
-        let facts = self.builder.ctx.catalog.operator(first)?;
-        Ok(facts.is_some_and(|facts| facts.negator == second && second != 0))
+fn is_contradiction(builder: &Builder<'_>, known: &Expr, never_null: bool, wanted: &Expr) -> PgResult<bool> {
+    if TruthTable::from_condition(wanted).refutes(TruthTable::from_condition(known), never_null) {
+        return Ok(true);
     }
+    if let Expr::IsNull { arg, negated: false, row: false } = wanted
+        && let Expr::Var(null) = strip_relabel(arg)
+    {
+        let of_null = |var: &Var| var.rt == null.rt && var.attno == null.attno;
+        return Ok(never_null && inspect::rejects_nulls(known, &of_null));
+    }
+    if let Expr::IsNull { arg, negated: false, row: false } = known
+        && let Expr::Var(null) = strip_relabel(arg)
+    {
+        let of_null = |var: &Var| var.rt == null.rt && var.attno == null.attno;
+        return Ok(inspect::rejects_nulls(wanted, &of_null));
+    }
+    if as_binary_operator(known).is_none() {
+        return Ok(false);
+    }
+    if are_negations(builder, known, wanted)? {
+        return Ok(true);
+    }
+    let Some(b) = as_comparison(builder, wanted)? else { return Ok(false) };
+    let Some(a) = as_comparison(builder, known)? else { return Ok(false) };
+    if a.family != b.family || !exprs_equal(&a.column, &b.column) {
+        return Ok(false);
+    }
+    let order = compare_constants(builder.ctx.env, &a, &b)?;
+    Ok(order.is_some_and(|order| comparisons_contradict(a.strategy, b.strategy, order)))
+}
 
-    /// Returns the condition with `x = ANY ('{...}')` expanded to an OR.
-    fn expand_array_ops(&self, expr: &Expr) -> PgResult<Expr> {
-        Ok(match expr {
-            Expr::And(parts) => {
-                Expr::And(parts.iter().map(|part| self.expand_array_ops(part)).collect::<PgResult<_>>()?)
-            }
-            Expr::Or(parts) => {
-                Expr::Or(parts.iter().map(|part| self.expand_array_ops(part)).collect::<PgResult<_>>()?)
-            }
-            Expr::Not(part) => Expr::Not(Box::new(self.expand_array_ops(part)?)),
-            Expr::ScalarArrayOp { call, any } => {
-                self.expand_array_elements(call, *any)?.unwrap_or_else(|| expr.clone())
-            }
-            other => other.clone(),
-        })
+/// Whether two comparisons negate each other, like `x <> 1` and `x = 1`.
+fn are_negations(builder: &Builder<'_>, a: &Expr, b: &Expr) -> PgResult<bool> {
+    let (Some((one, first)), Some((other, second))) = (as_binary_operator(a), as_binary_operator(b)) else {
+        return Ok(false);
+    };
+    if !builder.have_same_equality(one.input_collation, other.input_collation)
+        || !one.args.iter().zip(&other.args).all(|(a, b)| exprs_equal(a, b))
+    {
+        return Ok(false);
     }
+    let facts = builder.ctx.catalog.operator(first)?;
+    Ok(facts.is_some_and(|facts| facts.negator == second && second != 0))
+}
 
-    fn expand_array_elements(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
-        let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
-        let mut list = Cow::Borrowed(strip_relabel(&call.args[1]));
-        // Constraints are not folded, and `varchar IN (...)` casts its whole array.
-        if matches!(*list, Expr::ArrayCoerce { .. }) {
-            self.builder.fold(list.to_mut())?;
+/// Returns the condition with `x = ANY ('{...}')` expanded to an OR.
+fn expand_array_ops(builder: &Builder<'_>, expr: &Expr) -> PgResult<Expr> {
+    Ok(match expr {
+        Expr::And(parts) => {
+            Expr::And(parts.iter().map(|part| expand_array_ops(builder, part)).collect::<PgResult<_>>()?)
         }
-        let values = match &*list {
-            Expr::Const { value: Datum::Array(array), ty } if array.elems.len() <= MAX_ARRAY_ELEMENTS => {
-                let element = self.builder.ctx.env.type_info(ty.type_oid)?.map_or(0, |info| info.elem);
-                let ty = ColumnType { type_oid: element, typmod: -1, collation: ty.collation };
-                array.elems.iter().map(|value| Expr::Const { value: value.clone(), ty }).collect()
-            }
-            Expr::Array { elements, multidim: false, .. } if elements.len() <= MAX_ARRAY_ELEMENTS => {
-                elements.clone()
-            }
-            _ => Vec::new(),
-        };
-        let mut parts = Vec::with_capacity(values.len());
-        for value in values {
-            match self.operator_expr(oid, call.args[0].clone(), value, call.input_collation)? {
-                Some(part) => parts.push(part),
-                None => return Ok(None),
-            }
+        Expr::Or(parts) => {
+            Expr::Or(parts.iter().map(|part| expand_array_ops(builder, part)).collect::<PgResult<_>>()?)
         }
-        if parts.is_empty() {
-            return Ok(None);
+        Expr::Not(part) => Expr::Not(Box::new(expand_array_ops(builder, part)?)),
+        Expr::ScalarArrayOp { call, any } => {
+            expand_array_elements(builder, call, *any)?.unwrap_or_else(|| expr.clone())
         }
-        Ok(Some(match (any, parts.len()) {
-            (_, 1) => parts.swap_remove(0),
-            (true, _) => Expr::Or(parts),
-            (false, _) => Expr::And(parts),
-        }))
+        other => other.clone(),
+    })
+}
+
+fn expand_array_elements(builder: &Builder<'_>, call: &Call, any: bool) -> PgResult<Option<Expr>> {
+    let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
+    let mut list = Cow::Borrowed(strip_relabel(&call.args[1]));
+    // Constraints are not folded, and `varchar IN (...)` casts its whole array.
+    if matches!(*list, Expr::ArrayCoerce { .. }) {
+        builder.fold(list.to_mut())?;
     }
+    let values = match &*list {
+        Expr::Const { value: Datum::Array(array), ty } if array.elems.len() <= MAX_ARRAY_ELEMENTS => {
+            let element = builder.ctx.env.type_info(ty.type_oid)?.map_or(0, |info| info.elem);
+            let ty = ColumnType { type_oid: element, typmod: -1, collation: ty.collation };
+            array.elems.iter().map(|value| Expr::Const { value: value.clone(), ty }).collect()
+        }
+        Expr::Array { elements, multidim: false, .. } if elements.len() <= MAX_ARRAY_ELEMENTS => {
+            elements.clone()
+        }
+        _ => Vec::new(),
+    };
+    let mut parts = Vec::with_capacity(values.len());
+    for value in values {
+        match operator_expr(builder, oid, call.args[0].clone(), value, call.input_collation)? {
+            Some(part) => parts.push(part),
+            None => return Ok(None),
+        }
+    }
+    if parts.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(match (any, parts.len()) {
+        (_, 1) => parts.swap_remove(0),
+        (true, _) => Expr::Or(parts),
+        (false, _) => Expr::And(parts),
+    }))
 }
 
 /// Whether a constraint other than NOT NULL restricts a column that the condition reads.

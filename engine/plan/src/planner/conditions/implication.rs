@@ -6,10 +6,10 @@
 
 use super::clause::as_binary_operator;
 use super::equivalence::strip_relabel;
+use crate::builder::Builder;
 use crate::equal::exprs_equal;
 use crate::partition::UserOrder;
 use crate::planner::inspect;
-use crate::planner::level::LevelPlanner;
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgResult, propagate_transient};
@@ -20,120 +20,120 @@ use std::cmp::Ordering;
 /// The maximum number of arms of an OR that is used in proofs. The effort grows quadratically with the arms.
 const MAX_OR_ARMS: usize = 16;
 
-impl LevelPlanner<'_, '_> {
-    /// Whether the predicate holds wherever all the conditions do.
-    pub(crate) fn implies(&self, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
-        match predicate {
-            Expr::And(parts) => {
-                for part in parts {
-                    if !self.implies(conditions, part)? {
-                        return Ok(false);
-                    }
+/// Whether the predicate holds wherever all the conditions do.
+pub(crate) fn implies(builder: &Builder<'_>, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
+    match predicate {
+        Expr::And(parts) => {
+            for part in parts {
+                if !implies(builder, conditions, part)? {
+                    return Ok(false);
                 }
-                Ok(true)
             }
-            Expr::Or(parts) => {
-                for part in parts {
-                    if self.implies(conditions, part)? {
-                        return Ok(true);
-                    }
-                }
-                self.is_implied_by_single_condition(conditions, predicate)
-            }
-            _ => self.is_implied_by_single_condition(conditions, predicate),
+            Ok(true)
         }
-    }
-
-    fn is_implied_by_single_condition(&self, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
-        for condition in conditions {
-            if TruthTable::from_condition(condition).implies(TruthTable::from_condition(predicate))
-                || implies_not_null(condition, predicate)
-            {
-                return Ok(true);
-            }
-            if let Expr::And(parts) = condition {
-                let parts: Vec<&Expr> = parts.iter().collect();
-                if self.is_implied_by_single_condition(&parts, predicate)? {
+        Expr::Or(parts) => {
+            for part in parts {
+                if implies(builder, conditions, part)? {
                     return Ok(true);
                 }
             }
-            if let Expr::Or(arms) = condition
-                && arms.len() <= MAX_OR_ARMS
-                && arms
-                    .iter()
-                    .try_fold(true, |all, arm| PgResult::Ok(all && self.implies(&[arm], predicate)?))?
-            {
+            is_implied_by_single_condition(builder, conditions, predicate)
+        }
+        _ => is_implied_by_single_condition(builder, conditions, predicate),
+    }
+}
+
+fn is_implied_by_single_condition(
+    builder: &Builder<'_>,
+    conditions: &[&Expr],
+    predicate: &Expr,
+) -> PgResult<bool> {
+    for condition in conditions {
+        if TruthTable::from_condition(condition).implies(TruthTable::from_condition(predicate))
+            || implies_not_null(condition, predicate)
+        {
+            return Ok(true);
+        }
+        if let Expr::And(parts) = condition {
+            let parts: Vec<&Expr> = parts.iter().collect();
+            if is_implied_by_single_condition(builder, &parts, predicate)? {
                 return Ok(true);
             }
-            if self.comparison_implies(condition, predicate)? {
-                return Ok(true);
-            }
         }
-        Ok(false)
+        if let Expr::Or(arms) = condition
+            && arms.len() <= MAX_OR_ARMS
+            && arms
+                .iter()
+                .try_fold(true, |all, arm| PgResult::Ok(all && implies(builder, &[arm], predicate)?))?
+        {
+            return Ok(true);
+        }
+        if comparison_implies(builder, condition, predicate)? {
+            return Ok(true);
+        }
     }
+    Ok(false)
+}
 
-    /// Whether one comparison with a constant implies another within a B-tree family. For example, `x < 3` implies `x <
-    /// 5`, and `x = 4` implies `x > 2`.
-    fn comparison_implies(&self, condition: &Expr, predicate: &Expr) -> PgResult<bool> {
-        let (Some(known), Some(wanted)) = (self.as_comparison(condition)?, self.as_comparison(predicate)?)
-        else {
-            return Ok(false);
-        };
-        if known.family != wanted.family || !exprs_equal(&known.column, &wanted.column) {
-            return Ok(false);
-        }
-        let order = compare_constants(self.builder.ctx.env, &known, &wanted)?;
-        Ok(order.is_some_and(|order| strategy_implies(known.strategy, wanted.strategy, order)))
+/// Whether one comparison with a constant implies another within a B-tree family. For example, `x < 3` implies `x <
+/// 5`, and `x = 4` implies `x > 2`.
+fn comparison_implies(builder: &Builder<'_>, condition: &Expr, predicate: &Expr) -> PgResult<bool> {
+    let (Some(known), Some(wanted)) =
+        (as_comparison(builder, condition)?, as_comparison(builder, predicate)?)
+    else {
+        return Ok(false);
+    };
+    if known.family != wanted.family || !exprs_equal(&known.column, &wanted.column) {
+        return Ok(false);
     }
+    let order = compare_constants(builder.ctx.env, &known, &wanted)?;
+    Ok(order.is_some_and(|order| strategy_implies(known.strategy, wanted.strategy, order)))
+}
 
-    /// Decomposes an expression of the form `column op constant`.
-    pub(crate) fn as_comparison(&self, expr: &Expr) -> PgResult<Option<ConstComparison>> {
-        let Some((call, operator)) = as_binary_operator(expr) else { return Ok(None) };
-        let catalog = self.builder.ctx.catalog;
-        let (column, value, operator) = match (strip_relabel(&call.args[0]), strip_relabel(&call.args[1])) {
-            (column, Expr::Const { value, .. }) => (column, value, operator),
-            (Expr::Const { value, .. }, column) => {
-                let commutator = catalog.operator(operator)?.map_or(0, |facts| facts.commutator);
-                (column, value, commutator)
-            }
-            _ => return Ok(None),
-        };
-        // Only immutable operators qualify, because a time zone conversion does not preserve the order of local times.
-        if value.is_null() || !call.properties.is_immutable() {
-            return Ok(None);
+/// Decomposes an expression of the form `column op constant`.
+pub(crate) fn as_comparison(builder: &Builder<'_>, expr: &Expr) -> PgResult<Option<ConstComparison>> {
+    let Some((call, operator)) = as_binary_operator(expr) else { return Ok(None) };
+    let catalog = builder.ctx.catalog;
+    let (column, value, operator) = match (strip_relabel(&call.args[0]), strip_relabel(&call.args[1])) {
+        (column, Expr::Const { value, .. }) => (column, value, operator),
+        (Expr::Const { value, .. }, column) => {
+            let commutator = catalog.operator(operator)?.map_or(0, |facts| facts.commutator);
+            (column, value, commutator)
         }
-        let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };
-        let user_order =
-            catalog.user_comparison_function(member.family, member.right_type)?.map(|function| UserOrder {
-                function,
-                type_oid: member.right_type,
-                collation: call.input_collation,
-            });
-        // A user-defined operator may order values in any way. Only its family's comparison function defines that
-        // order, and only for a single non-polymorphic type.
-        let is_known = match user_order {
-            Some(_) => {
-                member.left_type == member.right_type && !redoubt_analyze::is_polymorphic(member.right_type)
-            }
-            None => call.properties.is_native,
-        };
-        if !is_known {
-            return Ok(None);
-        }
-        let ctx = &self.builder.ctx;
-        let collation = if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
-        let Ok(collator) = collation::collator_for_type(ctx.env, column.ty().type_oid, collation) else {
-            return Ok(None);
-        };
-        Ok(Some(ConstComparison {
-            family: member.family,
-            strategy: member.strategy,
-            order: ValueOrder { type_oid: member.right_type, collator },
-            user_order,
-            column: column.clone(),
-            value: value.clone(),
-        }))
+        _ => return Ok(None),
+    };
+    // Only immutable operators qualify, because a time zone conversion does not preserve the order of local times.
+    if value.is_null() || !call.properties.is_immutable() {
+        return Ok(None);
     }
+    let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };
+    let user_order = catalog
+        .user_comparison_function(member.family, member.right_type)?
+        .map(|function| UserOrder { function, type_oid: member.right_type, collation: call.input_collation });
+    // A user-defined operator may order values in any way. Only its family's comparison function defines that
+    // order, and only for a single non-polymorphic type.
+    let is_known = match user_order {
+        Some(_) => {
+            member.left_type == member.right_type && !redoubt_analyze::is_polymorphic(member.right_type)
+        }
+        None => call.properties.is_native,
+    };
+    if !is_known {
+        return Ok(None);
+    }
+    let ctx = &builder.ctx;
+    let collation = if ctx.catalog.is_pattern_family(member.family)? { 0 } else { call.input_collation };
+    let Ok(collator) = collation::collator_for_type(ctx.env, column.ty().type_oid, collation) else {
+        return Ok(None);
+    };
+    Ok(Some(ConstComparison {
+        family: member.family,
+        strategy: member.strategy,
+        order: ValueOrder { type_oid: member.right_type, collator },
+        user_order,
+        column: column.clone(),
+        value: value.clone(),
+    }))
 }
 
 /// A condition of the form `column op constant`.

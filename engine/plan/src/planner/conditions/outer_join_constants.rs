@@ -10,7 +10,7 @@
 
 use super::clause::Clause;
 use super::equivalence::key::EQUAL_STRATEGY;
-use super::equivalence::{EquivalenceMember, strip_relabel};
+use super::equivalence::{EquivalenceMember, operator_expr, strip_relabel};
 use crate::planner::level::LevelPlanner;
 use crate::planner::relset::RelSet;
 use redoubt_analyze::query::Expr;
@@ -90,7 +90,9 @@ impl LevelPlanner<'_, '_> {
             column.type_oid,
             constant.type_oid,
         )?;
-        if let Some(expr) = self.operator_expr(operator, column.expr, constant.expr.clone(), collation)? {
+        if let Some(expr) =
+            operator_expr(self.builder, operator, column.expr, constant.expr.clone(), collation)?
+        {
             let clause = self.make_clause(expr, true, false, None, RelSet::new())?;
             self.attach_clause(Rc::new(clause));
         }

@@ -4,7 +4,6 @@
 use crate::builder::Builder;
 use crate::metadata::{PlannerSettings, RelationSize};
 use crate::planner::conditions::clause::Clause;
-use crate::planner::level::LevelPlanner;
 use crate::planner::path::Path;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
@@ -300,40 +299,36 @@ impl Builder<'_> {
     }
 }
 
-impl LevelPlanner<'_, '_> {
-    /// The cost of evaluating an expression. See [`Builder::expr_cost`].
-    pub(crate) fn expr_cost(&self, expr: &Expr) -> PgResult<Cost> {
-        self.builder.expr_cost(expr)
+/// The cost of a list of clauses. Each clause caches its own cost.
+pub(crate) fn clauses_cost<'c>(
+    builder: &Builder<'_>,
+    clauses: impl IntoIterator<Item = &'c Rc<Clause>>,
+) -> PgResult<Cost> {
+    let mut sum = Cost::default();
+    for clause in clauses {
+        let cost = match clause.cost.get() {
+            Some(known) => known,
+            None => builder.expr_cost(&clause.expr)?,
+        };
+        clause.cost.set(Some(cost));
+        sum.startup += cost.startup;
+        sum.total += cost.total;
     }
+    Ok(sum)
+}
 
-    /// The cost of a list of clauses. Each clause caches its own cost.
-    pub(crate) fn clauses_cost<'c>(
-        &self,
-        clauses: impl IntoIterator<Item = &'c Rc<Clause>>,
-    ) -> PgResult<Cost> {
-        let mut sum = Cost::default();
-        for clause in clauses {
-            let cost = match clause.cost.get() {
-                Some(known) => known,
-                None => self.expr_cost(&clause.expr)?,
-            };
-            clause.cost.set(Some(cost));
-            sum.startup += cost.startup;
-            sum.total += cost.total;
-        }
-        Ok(sum)
+/// The cost of a list of conditions.
+pub(crate) fn exprs_cost<'e>(
+    builder: &Builder<'_>,
+    exprs: impl IntoIterator<Item = &'e Expr>,
+) -> PgResult<Cost> {
+    let mut sum = Cost::default();
+    for expr in exprs {
+        let cost = builder.expr_cost(expr)?;
+        sum.startup += cost.startup;
+        sum.total += cost.total;
     }
-
-    /// The cost of a list of conditions.
-    pub(crate) fn exprs_cost<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> PgResult<Cost> {
-        let mut sum = Cost::default();
-        for expr in exprs {
-            let cost = self.expr_cost(expr)?;
-            sum.startup += cost.startup;
-            sum.total += cost.total;
-        }
-        Ok(sum)
-    }
+    Ok(sum)
 }
 
 /// The number of elements an array expression is expected to have (`estimate_array_length`).

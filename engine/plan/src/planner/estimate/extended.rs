@@ -1,6 +1,8 @@
 //! Estimates for expressions and for correlated columns, from extended statistics objects.
 
 use super::selectivity::ColumnStatData;
+use super::values::hides_rows;
+use crate::builder::Builder;
 use crate::equal::exprs_equal;
 use crate::extended_stats::ExtendedStats;
 use crate::planner::conditions::clause::Clause;
@@ -31,7 +33,7 @@ impl LevelPlanner<'_, '_> {
         let Some(range) = first.relids.iter().next().filter(|_| is_one_table) else { return Ok(None) };
         let objects = self.extended_stats(range)?;
         let may_leak = |clause: &Rc<Clause>| !self.builder.is_leakproof(&clause.expr);
-        if objects.is_empty() || self.hides_rows(range) && clauses.iter().any(may_leak) {
+        if objects.is_empty() || hides_rows(self.builder, range) && clauses.iter().any(may_leak) {
             return Ok(None);
         }
         self.combined_selectivity(&objects, clauses.iter().map(|clause| &clause.expr).collect(), true)
@@ -146,7 +148,7 @@ impl LevelPlanner<'_, '_> {
     fn mcv_and_selectivity(&self, object: &ExtendedStats, conditions: &[&Expr]) -> PgResult<f64> {
         let independent =
             self.independent_selectivity(conditions.iter().map(|expr| (*expr, self.selectivity(expr))))?;
-        Ok(adjust_with_mcv(object, independent, &self.mcv_matches(object, conditions)?))
+        Ok(adjust_with_mcv(object, independent, &mcv_matches(self.builder, object, conditions)?))
     }
 
     /// Estimates the selectivity of an OR from the multi-column MCV list. Each arm adds its matching rows, minus those
@@ -155,7 +157,8 @@ impl LevelPlanner<'_, '_> {
         let (mut share, mut independent) = (0.0_f64, 0.0_f64);
         let mut counted = vec![false; object.most_common_items.len()];
         for &condition in conditions {
-            let (alone, matches) = (self.selectivity(condition)?, self.mcv_matches(object, &[condition])?);
+            let (alone, matches) =
+                (self.selectivity(condition)?, mcv_matches(self.builder, object, &[condition])?);
             // An estimate for a single key does not assume independence, so it needs no correction.
             let is_of_one_key = tested_keys(object, condition).is_some_and(KeyMask::is_power_of_two);
             let own = if is_of_one_key { alone } else { adjust_with_mcv(object, alone, &matches) };
@@ -165,30 +168,6 @@ impl LevelPlanner<'_, '_> {
             counted.iter_mut().zip(matches).for_each(|(before, now)| *before |= now);
         }
         Ok(share)
-    }
-
-    /// Returns, for each most common combination, whether it satisfies all conditions.
-    fn mcv_matches(&self, object: &ExtendedStats, conditions: &[&Expr]) -> PgResult<Vec<bool>> {
-        let mut matches = Vec::with_capacity(object.most_common_items.len());
-        for item in &object.most_common_items {
-            self.builder.ctx.env.check_interrupts()?;
-            let holds = |expr: &&Expr| self.holds_for_values(object, &item.values, expr);
-            matches.push(redoubt_functions::interrupts::all(conditions, holds)?);
-        }
-        Ok(matches)
-    }
-
-    /// Whether a condition is true for one combination of values from an MCV list. Only built-in code runs, and its
-    /// errors are suppressed, because the user may not be allowed to see the values.
-    fn holds_for_values(&self, object: &ExtendedStats, values: &[Datum], condition: &Expr) -> PgResult<bool> {
-        let mut condition = condition.clone();
-        visit::rewrite(&mut condition, 0, &mut |node, _| {
-            let Some(at) = key_index(object, node) else { return true };
-            *node = Expr::Const { value: values[at].clone(), ty: node.ty() };
-            false
-        });
-        let folded = redoubt_error::propagate_transient(self.builder.fold(&mut condition))?;
-        Ok(folded.is_ok() && inspect::constant_bool(&condition) == Some(Some(true)))
     }
 
     /// Removes the equalities from `open`, and returns their selectivity according to the functional dependencies.
@@ -255,6 +234,35 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(self.builder.extended_stats.borrow_mut().entry(range).or_insert(objects.into()).clone())
     }
+}
+
+/// Returns, for each most common combination, whether it satisfies all conditions.
+fn mcv_matches(builder: &Builder<'_>, object: &ExtendedStats, conditions: &[&Expr]) -> PgResult<Vec<bool>> {
+    let mut matches = Vec::with_capacity(object.most_common_items.len());
+    for item in &object.most_common_items {
+        builder.ctx.env.check_interrupts()?;
+        let holds = |expr: &&Expr| holds_for_values(builder, object, &item.values, expr);
+        matches.push(redoubt_functions::interrupts::all(conditions, holds)?);
+    }
+    Ok(matches)
+}
+
+/// Whether a condition is true for one combination of values from an MCV list. Only built-in code runs, and its
+/// errors are suppressed, because the user may not be allowed to see the values.
+fn holds_for_values(
+    builder: &Builder<'_>,
+    object: &ExtendedStats,
+    values: &[Datum],
+    condition: &Expr,
+) -> PgResult<bool> {
+    let mut condition = condition.clone();
+    visit::rewrite(&mut condition, 0, &mut |node, _| {
+        let Some(at) = key_index(object, node) else { return true };
+        *node = Expr::Const { value: values[at].clone(), ty: node.ty() };
+        false
+    });
+    let folded = redoubt_error::propagate_transient(builder.fold(&mut condition))?;
+    Ok(folded.is_ok() && inspect::constant_bool(&condition) == Some(Some(true)))
 }
 
 /// Corrects an estimate that assumes independent keys, using the actual frequencies of the matching most common

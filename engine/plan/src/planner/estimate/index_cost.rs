@@ -1,9 +1,12 @@
 //! The costs of index scans (`cost_index`, `genericcostestimate` and `btcostestimate`).
 
-use super::cost::{Cost, clamp_rows};
+use super::cost::{Cost, clamp_rows, exprs_cost};
+use super::selectivity::column_statistics;
+use crate::builder::Builder;
 use crate::metadata::{IndexForm, IndexInfo, PlannerSettings};
 use crate::planner::conditions::clause::Clause;
 use crate::planner::level::{BaseRel, LevelPlanner};
+use crate::planner::path::partial_index::unimplied_predicate_parts;
 use crate::planner::path::{IndexClause, IndexClauseTest};
 use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
@@ -59,8 +62,12 @@ impl LevelPlanner<'_, '_> {
         let index_pages = f64::from(index.pages.max(1));
         let mut index_tuples = if index.tuples >= 0.0 { index.tuples } else { base.tuples }.max(1.0);
         if index.predicate.is_some() {
-            let share =
-                self.selectivity(&Expr::And(self.unimplied_predicate_parts(base.range, index, &[])?))?;
+            let share = self.selectivity(&Expr::And(unimplied_predicate_parts(
+                self.builder,
+                base.range,
+                index,
+                &[],
+            )?))?;
             index_tuples = index_tuples.min(clamp_rows(share * base.tuples));
         }
         let (bounds, scans) = if index.is_ordered() {
@@ -69,11 +76,15 @@ impl LevelPlanner<'_, '_> {
             all_search_conditions(conditions)
         };
         let all: Vec<Rc<Clause>> = conditions.iter().map(|condition| condition.clause.clone()).collect();
-        let indexed =
-            self.selectivity(&Expr::And(self.unimplied_predicate_parts(base.range, index, conditions)?))?;
+        let indexed = self.selectivity(&Expr::And(unimplied_predicate_parts(
+            self.builder,
+            base.range,
+            index,
+            conditions,
+        )?))?;
         let selectivity = self.clauses_selectivity(&all)? * indexed;
         if let IndexForm::Brin(layout) = &index.form {
-            return self.brin_cost(base, index, conditions, (layout.pages_per_range, selectivity));
+            return brin_cost(self.builder, base, index, conditions, (layout.pages_per_range, selectivity));
         }
         let whole_key =
             index.unique && leading_equality_count(&bounds) == index.key_column_count && scans == 1.0;
@@ -92,17 +103,17 @@ impl LevelPlanner<'_, '_> {
             1.0
         };
         let mut total = self.index_page_cost(index_pages, pages, scans, loops);
-        let mut startup = self.operands_cost(conditions)?;
+        let mut startup = operands_cost(self.builder, conditions)?;
         let operators = settings.cpu_operator_cost * conditions.len() as f64;
         total += startup + tuples * scans * (settings.cpu_index_tuple_cost + operators);
         let correlation = match index.form {
             // As in PostgreSQL, a hash code leads directly to its page, without a descent cost.
             IndexForm::Hash(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
-            IndexForm::Btree => self.index_correlation(base, index)?,
+            IndexForm::Btree => index_correlation(self.builder, base, index)?,
             IndexForm::Gist(_) | IndexForm::Brin(_) | IndexForm::Vector { .. } | IndexForm::Bloom(_) => 0.0,
             IndexForm::Gin(ref classes) => {
                 // Each key costs as much as one scan. Without any key, the whole table is read.
-                let lookups = self.gin_lookup_count(classes, conditions)?;
+                let lookups = gin_lookup_count(self.builder, classes, conditions)?;
                 let total = startup + (total - startup) * lookups.unwrap_or(0).max(1) as f64;
                 let selectivity = if lookups.is_some() { selectivity } else { 1.0 };
                 return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 });
@@ -136,86 +147,6 @@ impl LevelPlanner<'_, '_> {
         } else {
             pages * settings.random_page_cost
         }
-    }
-
-    /// The cost of computing, once, the values that the conditions compare with.
-    fn operands_cost(&self, conditions: &[IndexClause]) -> PgResult<f64> {
-        let mut arguments = Cost::default();
-        for condition in conditions {
-            if let IndexClauseTest::Compare { value, .. } | IndexClauseTest::AnyOf { array: value, .. } =
-                &condition.test
-            {
-                let cost = self.expr_cost(value)?;
-                arguments.startup += cost.startup;
-                arguments.total += cost.total;
-            }
-        }
-        Ok(arguments.startup + arguments.total)
-    }
-
-    /// The cost of a BRIN index, which is read in full. The lower a column's correlation with the table's order, the
-    /// more block ranges match.
-    fn brin_cost(
-        &self,
-        base: &BaseRel,
-        index: &IndexInfo,
-        conditions: &[IndexClause],
-        (pages_per_range, selectivity): (u32, f64),
-    ) -> PgResult<IndexCost> {
-        let settings = self.builder.ctx.settings;
-        let mut correlation = f64::EPSILON;
-        for attno in conditions
-            .iter()
-            .map(|condition| index.columns[condition.column].attno)
-            .filter(|attno| *attno > 0)
-        {
-            let known = self.column_statistics(base.range, attno, false)?.and_then(|stats| stats.correlation);
-            correlation = correlation.max(known.unwrap_or(0.0).abs());
-        }
-        let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
-        let matching = ((ranges * selectivity).ceil() / correlation).min(ranges);
-        let total =
-            f64::from(index.pages) * settings.random_page_cost + ranges * settings.cpu_index_tuple_cost;
-        Ok(IndexCost { startup: total, total, selectivity: matching / ranges, correlation })
-    }
-
-    /// Returns the number of keys looked up in a GIN index, or `None` if the conditions exclude no rows by their keys.
-    fn gin_lookup_count(
-        &self,
-        classes: &[&dyn GinClass],
-        conditions: &[IndexClause],
-    ) -> PgResult<Option<usize>> {
-        let mut lookups = None;
-        for condition in conditions {
-            let count = match &condition.test {
-                IndexClauseTest::Compare { strategy, value: Expr::Const { value, .. } }
-                    if !value.is_null() =>
-                {
-                    match classes[condition.column].extract_query(
-                        value,
-                        i16::from(*strategy),
-                        self.builder.ctx.env,
-                    )? {
-                        GinQuery::All => continue,
-                        query => query.lookup_count(),
-                    }
-                }
-                _ => 1,
-            };
-            *lookups.get_or_insert(0) += count;
-        }
-        Ok(lookups)
-    }
-
-    /// The correlation between the index's order and the table's, from the first column's statistics.
-    fn index_correlation(&self, base: &BaseRel, index: &IndexInfo) -> PgResult<f64> {
-        let Some(first) = index.columns.first().filter(|column| column.attno > 0) else { return Ok(0.0) };
-        let stats = self.column_statistics(base.range, first.attno, false)?;
-        let Some(mut correlation) = stats.and_then(|stats| stats.correlation) else { return Ok(0.0) };
-        if first.descending {
-            correlation = -correlation;
-        }
-        Ok(if index.key_column_count > 1 { correlation * 0.75 } else { correlation })
     }
 
     /// The total number of pages of all tables of the query level.
@@ -252,7 +183,7 @@ impl LevelPlanner<'_, '_> {
             (fetched(tuples) * random, best)
         };
         let blend = cost.correlation * cost.correlation;
-        let quals = self.exprs_cost(filter.iter().map(|clause| &clause.expr))?;
+        let quals = exprs_cost(self.builder, filter.iter().map(|clause| &clause.expr))?;
         let startup = cost.startup + quals.startup;
         let run = (cost.total - cost.startup)
             + worst
@@ -260,6 +191,77 @@ impl LevelPlanner<'_, '_> {
             + (settings.cpu_tuple_cost + quals.total) * tuples;
         Ok(Cost { startup, total: startup + run })
     }
+}
+
+/// The cost of computing, once, the values that the conditions compare with.
+fn operands_cost(builder: &Builder<'_>, conditions: &[IndexClause]) -> PgResult<f64> {
+    let mut arguments = Cost::default();
+    for condition in conditions {
+        if let IndexClauseTest::Compare { value, .. } | IndexClauseTest::AnyOf { array: value, .. } =
+            &condition.test
+        {
+            let cost = builder.expr_cost(value)?;
+            arguments.startup += cost.startup;
+            arguments.total += cost.total;
+        }
+    }
+    Ok(arguments.startup + arguments.total)
+}
+
+/// The cost of a BRIN index, which is read in full. The lower a column's correlation with the table's order, the
+/// more block ranges match.
+fn brin_cost(
+    builder: &Builder<'_>,
+    base: &BaseRel,
+    index: &IndexInfo,
+    conditions: &[IndexClause],
+    (pages_per_range, selectivity): (u32, f64),
+) -> PgResult<IndexCost> {
+    let settings = builder.ctx.settings;
+    let mut correlation = f64::EPSILON;
+    for attno in
+        conditions.iter().map(|condition| index.columns[condition.column].attno).filter(|attno| *attno > 0)
+    {
+        let known = column_statistics(builder, base.range, attno, false)?.and_then(|stats| stats.correlation);
+        correlation = correlation.max(known.unwrap_or(0.0).abs());
+    }
+    let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
+    let matching = ((ranges * selectivity).ceil() / correlation).min(ranges);
+    let total = f64::from(index.pages) * settings.random_page_cost + ranges * settings.cpu_index_tuple_cost;
+    Ok(IndexCost { startup: total, total, selectivity: matching / ranges, correlation })
+}
+
+/// Returns the number of keys looked up in a GIN index, or `None` if the conditions exclude no rows by their keys.
+fn gin_lookup_count(
+    builder: &Builder<'_>,
+    classes: &[&dyn GinClass],
+    conditions: &[IndexClause],
+) -> PgResult<Option<usize>> {
+    let mut lookups = None;
+    for condition in conditions {
+        let count = match &condition.test {
+            IndexClauseTest::Compare { strategy, value: Expr::Const { value, .. } } if !value.is_null() => {
+                match classes[condition.column].extract_query(value, i16::from(*strategy), builder.ctx.env)? {
+                    GinQuery::All => continue,
+                    query => query.lookup_count(),
+                }
+            }
+            _ => 1,
+        };
+        *lookups.get_or_insert(0) += count;
+    }
+    Ok(lookups)
+}
+
+/// The correlation between the index's order and the table's, from the first column's statistics.
+fn index_correlation(builder: &Builder<'_>, base: &BaseRel, index: &IndexInfo) -> PgResult<f64> {
+    let Some(first) = index.columns.first().filter(|column| column.attno > 0) else { return Ok(0.0) };
+    let stats = column_statistics(builder, base.range, first.attno, false)?;
+    let Some(mut correlation) = stats.and_then(|stats| stats.correlation) else { return Ok(0.0) };
+    if first.descending {
+        correlation = -correlation;
+    }
+    Ok(if index.key_column_count > 1 { correlation * 0.75 } else { correlation })
 }
 
 /// Returns the search conditions and the number of searches for an index that searches by all its conditions at once.

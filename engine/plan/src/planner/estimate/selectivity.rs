@@ -3,6 +3,7 @@
 //! This follows PostgreSQL's clausesel.c and selfuncs.c, and uses their default constants where there are no
 //! statistics.
 
+use crate::builder::Builder;
 use crate::metadata::ColumnStats;
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::conditions::equivalence::strip_relabel;
@@ -334,58 +335,6 @@ impl LevelPlanner<'_, '_> {
         Ok((distinct_count(&facts), facts.stats))
     }
 
-    /// Returns the statistics of a table's column. With `of_tree`, they cover its whole inheritance tree.
-    pub(crate) fn column_statistics(
-        &self,
-        range: usize,
-        attno: i16,
-        of_tree: bool,
-    ) -> PgResult<Option<Arc<ColumnStats>>> {
-        let RangeKind::Relation { relid, .. } = self.builder.ranges[range].kind else { return Ok(None) };
-        if let Some(known) = self.builder.statistics.borrow().get(&(range, attno)) {
-            return Ok(known.clone());
-        }
-        let catalog = self.builder.ctx.catalog;
-        let found = if of_tree {
-            catalog.inherited_stats(relid, attno)?
-        } else {
-            catalog.column_stats(relid, attno)?
-        };
-        self.builder.statistics.borrow_mut().insert((range, attno), found.clone());
-        Ok(found)
-    }
-
-    /// Returns statistics for a column of UNION ALL. The number of duplicates is estimated from the largest branch. The
-    /// actual values are treated as unknown.
-    fn union_statistics(&self, union: &Path, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
-        let PathKind::Append { children, .. } = &union.kind else { return Ok(None) };
-        let largest = children.iter().max_by(|a, b| a.rows.total_cmp(&b.rows));
-        let Some(PathKind::SetOpLeaf { level, sub, .. }) = largest.map(|branch| &branch.kind) else {
-            return Ok(None);
-        };
-        let target = usize::try_from(attno - 1).ok().and_then(|at| level.targets.get(at));
-        let Some(Expr::Var(column)) = target.map(|target| strip_casts(&target.expr)) else { return Ok(None) };
-        let stats = match (&self.builder.ranges[column.rt].kind, &sub.kind) {
-            (RangeKind::Relation { relid, relkind: 'p', .. }, _) => {
-                self.builder.ctx.catalog.inherited_stats(*relid, column.attno)?
-            }
-            (RangeKind::Relation { .. }, _) if column.attno > 0 => {
-                self.column_statistics(column.rt, column.attno, false)?
-            }
-            (_, PathKind::Subquery { range, sub, .. }) if *range == column.rt => {
-                self.union_statistics(sub, column.attno)?
-            }
-            _ => None,
-        };
-        Ok(stats.map(|stats| {
-            Arc::new(ColumnStats {
-                null_fraction: stats.null_fraction,
-                n_distinct: stats.n_distinct,
-                ..ColumnStats::default()
-            })
-        }))
-    }
-
     /// Returns the statistics of an expression that is a plain column of this query level.
     pub(crate) fn column_stat_data(&self, expr: &Expr) -> PgResult<Option<ColumnStatData>> {
         let expr = if let Expr::Placeholder { value, .. } = expr { value } else { expr };
@@ -401,23 +350,23 @@ impl LevelPlanner<'_, '_> {
         };
         match &base.kind {
             BaseKind::InheritanceTree { .. } => {
-                facts.stats = self.column_statistics(var.rt, var.attno, true)?
+                facts.stats = column_statistics(self.builder, var.rt, var.attno, true)?
             }
             BaseKind::Subquery(planned) => {
                 facts.is_unique = base.unique_column == Some(var.attno);
                 let target = usize::try_from(var.attno - 1).ok().and_then(|at| planned.level.targets.get(at));
                 if let Some(Expr::Var(inner)) = target.map(|target| strip_relabel(&target.expr)) {
-                    facts.stats = self.column_statistics(inner.rt, inner.attno, false)?;
+                    facts.stats = column_statistics(self.builder, inner.rt, inner.attno, false)?;
                 }
                 if let (None, Some(path)) = (&facts.stats, path::cheapest_total(&planned.paths)) {
-                    facts.stats = self.union_statistics(path, var.attno)?;
+                    facts.stats = union_statistics(self.builder, path, var.attno)?;
                 }
             }
             _ => {}
         }
         if let BaseKind::Table { .. } = base.kind {
             if var.attno > 0 {
-                facts.stats = self.column_statistics(var.rt, var.attno, false)?;
+                facts.stats = column_statistics(self.builder, var.rt, var.attno, false)?;
                 facts.is_unique = base.indexes.iter().any(|index| {
                     index.unique
                         && index.key_column_count == 1
@@ -430,6 +379,55 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(Some(facts))
     }
+}
+
+/// Returns the statistics of a table's column. With `of_tree`, they cover its whole inheritance tree.
+pub(crate) fn column_statistics(
+    builder: &Builder<'_>,
+    range: usize,
+    attno: i16,
+    of_tree: bool,
+) -> PgResult<Option<Arc<ColumnStats>>> {
+    let RangeKind::Relation { relid, .. } = builder.ranges[range].kind else { return Ok(None) };
+    if let Some(known) = builder.statistics.borrow().get(&(range, attno)) {
+        return Ok(known.clone());
+    }
+    let catalog = builder.ctx.catalog;
+    let found =
+        if of_tree { catalog.inherited_stats(relid, attno)? } else { catalog.column_stats(relid, attno)? };
+    builder.statistics.borrow_mut().insert((range, attno), found.clone());
+    Ok(found)
+}
+
+/// Returns statistics for a column of UNION ALL. The number of duplicates is estimated from the largest branch. The
+/// actual values are treated as unknown.
+fn union_statistics(builder: &Builder<'_>, union: &Path, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
+    let PathKind::Append { children, .. } = &union.kind else { return Ok(None) };
+    let largest = children.iter().max_by(|a, b| a.rows.total_cmp(&b.rows));
+    let Some(PathKind::SetOpLeaf { level, sub, .. }) = largest.map(|branch| &branch.kind) else {
+        return Ok(None);
+    };
+    let target = usize::try_from(attno - 1).ok().and_then(|at| level.targets.get(at));
+    let Some(Expr::Var(column)) = target.map(|target| strip_casts(&target.expr)) else { return Ok(None) };
+    let stats = match (&builder.ranges[column.rt].kind, &sub.kind) {
+        (RangeKind::Relation { relid, relkind: 'p', .. }, _) => {
+            builder.ctx.catalog.inherited_stats(*relid, column.attno)?
+        }
+        (RangeKind::Relation { .. }, _) if column.attno > 0 => {
+            column_statistics(builder, column.rt, column.attno, false)?
+        }
+        (_, PathKind::Subquery { range, sub, .. }) if *range == column.rt => {
+            union_statistics(builder, sub, column.attno)?
+        }
+        _ => None,
+    };
+    Ok(stats.map(|stats| {
+        Arc::new(ColumnStats {
+            null_fraction: stats.null_fraction,
+            n_distinct: stats.n_distinct,
+            ..ColumnStats::default()
+        })
+    }))
 }
 
 fn constant_selectivity(expr: &Expr) -> f64 {

@@ -79,10 +79,11 @@ impl LevelPlanner<'_, '_> {
             BaseKind::Subquery(planned) => Some(&planned.level.from_rels),
             _ => None,
         });
-        self.hides_rows(var.rt) || inner.is_some_and(|from| from.overlaps(&self.builder.security_barriers))
+        hides_rows(self.builder, var.rt)
+            || inner.is_some_and(|from| from.overlaps(&self.builder.security_barriers))
     }
+}
 
-    pub(crate) fn hides_rows(&self, range: usize) -> bool {
-        self.builder.security_barriers.contains(self.builder.ranges[range].parent.unwrap_or(range))
-    }
+pub(crate) fn hides_rows(builder: &Builder<'_>, range: usize) -> bool {
+    builder.security_barriers.contains(builder.ranges[range].parent.unwrap_or(range))
 }

@@ -1,9 +1,11 @@
 //! Base relations: their size estimates and scan paths.
 
 use super::order::DISABLE_COST;
+use super::parameterized_subquery::{condition_source, save_for_parameterization, save_subquery};
+use crate::builder::Builder;
 use crate::hints::MethodSet;
 use crate::planner::conditions::clause::Clause;
-use crate::planner::estimate::cost::{self, Cost, clamp_rows};
+use crate::planner::estimate::cost::{self, Cost, clamp_rows, exprs_cost};
 use crate::planner::inspect::may_have_side_effects;
 use crate::planner::level::{BaseKind, BaseRel, LevelPlanner, PlannedLevel};
 use crate::planner::path::{self, Path, PathKey, PathKind};
@@ -26,7 +28,7 @@ impl LevelPlanner<'_, '_> {
             self.builder.ranges[range].sample = Some(sample);
         }
         let mut base = BaseRel::new(range, BaseKind::Undetermined);
-        base.width = self.range_width(range)?;
+        base.width = range_width(self.builder, range)?;
         base.lateral_relids = lateral;
         self.base_rels.insert(range, base);
         Ok(())
@@ -91,7 +93,7 @@ impl LevelPlanner<'_, '_> {
         let range = base.range;
         for clause in std::mem::take(&mut base.restrictions) {
             if !is_barrier || self.builder.is_leakproof(&clause.expr) {
-                let source = self.condition_source(&clause);
+                let source = condition_source(self.builder, &clause);
                 match push_down(self.builder, &mut query, range, &clause.expr, source)? {
                     PushdownResult::FullyPushed => continue,
                     // The branches that received the condition already include it in their estimates.
@@ -113,7 +115,7 @@ impl LevelPlanner<'_, '_> {
                 self.builder.repeatable_unions.insert(range);
             }
             if base.lateral_relids.is_empty() || is_plain_union_all(&query) {
-                base.saved_subquery = self.save_for_parameterization(&query).filter(|_| !is_barrier);
+                base.saved_subquery = save_for_parameterization(self.builder, &query).filter(|_| !is_barrier);
             }
             if !base.lateral_relids.is_empty() {
                 base.memoize_keys = crate::planner::plan::sublink::outer_columns(&query);
@@ -123,7 +125,7 @@ impl LevelPlanner<'_, '_> {
             self.min_max_aggs.clear();
         }
         if !self.min_max_aggs.is_empty() && !is_barrier && is_plain_union_all(&query) {
-            base.saved_subquery = self.save_subquery(&query);
+            base.saved_subquery = save_subquery(self.builder, &query);
         }
         let demand = if base.lateral_relids.is_empty() {
             self.request_for_subquery(base, &query)?
@@ -159,22 +161,6 @@ impl LevelPlanner<'_, '_> {
         let sample = self.query.rtable[local].sample.iter().flat_map(|sample| &sample.args);
         sample.for_each(|arg| redoubt_analyze::visit::visit(arg, 0, &mut note));
         set
-    }
-
-    /// The average total width of the referenced columns, in bytes.
-    pub(crate) fn range_width(&self, range: usize) -> PgResult<i32> {
-        let columns = &self.builder.ranges[range].column_types;
-        let of_column = |attno: i16| match columns.get(attno as usize - 1) {
-            Some(ty) => self.builder.value_width(&crate::builder::column_var(range, attno, *ty)),
-            None => Ok(4),
-        };
-        let widths = self.builder.used_columns(range).into_iter().map(|attno| match attno {
-            1.. => of_column(attno),
-            0 => (1..=columns.len() as i16).map(of_column).sum(),
-            -1 => Ok(6),
-            _ => Ok(4),
-        });
-        widths.sum()
     }
 
     pub(crate) fn estimate_base_rel_size(&self, base: &mut BaseRel, local: usize) -> PgResult<()> {
@@ -215,7 +201,7 @@ impl LevelPlanner<'_, '_> {
                     unreachable!()
                 };
                 for function in functions {
-                    base.tuples = base.tuples.max(self.function_rows(&function.call)?);
+                    base.tuples = base.tuples.max(function_rows(self.builder, &function.call)?);
                 }
             }
             BaseKind::Undetermined => {}
@@ -227,30 +213,6 @@ impl LevelPlanner<'_, '_> {
         }
         base.rows = base.tuples;
         Ok(())
-    }
-
-    /// How many rows a FROM function is expected to return.
-    pub(crate) fn function_rows(&self, call: &Expr) -> PgResult<f64> {
-        let Expr::Call(call) = call else { return Ok(1.0) };
-        if !call.returns_set {
-            return Ok(1.0);
-        }
-        let Some(facts) = self.builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(1000.0) };
-        if facts.native_name().starts_with("generate_series")
-            && let Some(rows) = generate_series_rows(&call.args)
-        {
-            return Ok(clamp_rows(rows));
-        }
-        // This is a transition table in a custom plan, whose row count is known.
-        if let ("", [_, Expr::Const { value: redoubt_functions::Datum::Int8(rows), .. }]) =
-            (&*call.name, &call.args[..])
-        {
-            return Ok(clamp_rows(*rows as f64));
-        }
-        if facts.native_name().ends_with("_unnest") && call.args.len() == 1 {
-            return Ok(clamp_rows(cost::estimate_array_length(&call.args[0])));
-        }
-        Ok(clamp_rows(facts.rows))
     }
 
     /// Estimates a base relation's rows under its restrictions and makes its scan paths.
@@ -318,7 +280,7 @@ impl LevelPlanner<'_, '_> {
                     unreachable!()
                 };
                 let calls: Vec<Expr> = functions.iter().map(|function| function.call.clone()).collect();
-                let call_cost = self.exprs_cost(&calls)?;
+                let call_cost = exprs_cost(self.builder, &calls)?;
                 let startup = call_cost.startup + call_cost.total;
                 paths.push(self.simple_scan_path(range, kind, clauses, startup, 0.0)?);
             }
@@ -345,7 +307,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn seq_scan_path(&self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
         let base = &self.base_rels[&range];
-        let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
+        let quals = exprs_cost(self.builder, clauses.iter().map(|clause| &clause.expr))?;
         let mut startup_cost = quals.startup;
         if !base.allows_method(MethodSet::SEQ_SCAN, settings.enable_seqscan) {
             startup_cost += DISABLE_COST;
@@ -374,7 +336,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Rc<Path>> {
         let settings = self.builder.ctx.settings;
         let base = &self.base_rels[&range];
-        let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
+        let quals = exprs_cost(self.builder, clauses.iter().map(|clause| &clause.expr))?;
         let startup_cost = startup + quals.startup;
         let run = (per_tuple + settings.cpu_tuple_cost + quals.total) * base.tuples;
         Ok(Rc::new(Path {
@@ -399,7 +361,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
         let base = &self.base_rels[&range];
-        let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
+        let quals = exprs_cost(self.builder, clauses.iter().map(|clause| &clause.expr))?;
         let mut cost =
             Cost { startup: sub.startup_cost + quals.startup, total: sub.total_cost + quals.startup };
         // Without conditions the node is not there at run time.
@@ -459,6 +421,46 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(result)
     }
+}
+
+/// The average total width of the referenced columns, in bytes.
+pub(crate) fn range_width(builder: &Builder<'_>, range: usize) -> PgResult<i32> {
+    let columns = &builder.ranges[range].column_types;
+    let of_column = |attno: i16| match columns.get(attno as usize - 1) {
+        Some(ty) => builder.value_width(&crate::builder::column_var(range, attno, *ty)),
+        None => Ok(4),
+    };
+    let widths = builder.used_columns(range).into_iter().map(|attno| match attno {
+        1.. => of_column(attno),
+        0 => (1..=columns.len() as i16).map(of_column).sum(),
+        -1 => Ok(6),
+        _ => Ok(4),
+    });
+    widths.sum()
+}
+
+/// How many rows a FROM function is expected to return.
+pub(crate) fn function_rows(builder: &Builder<'_>, call: &Expr) -> PgResult<f64> {
+    let Expr::Call(call) = call else { return Ok(1.0) };
+    if !call.returns_set {
+        return Ok(1.0);
+    }
+    let Some(facts) = builder.ctx.catalog.proc(call.proc_oid)? else { return Ok(1000.0) };
+    if facts.native_name().starts_with("generate_series")
+        && let Some(rows) = generate_series_rows(&call.args)
+    {
+        return Ok(clamp_rows(rows));
+    }
+    // This is a transition table in a custom plan, whose row count is known.
+    if let ("", [_, Expr::Const { value: redoubt_functions::Datum::Int8(rows), .. }]) =
+        (&*call.name, &call.args[..])
+    {
+        return Ok(clamp_rows(*rows as f64));
+    }
+    if facts.native_name().ends_with("_unnest") && call.args.len() == 1 {
+        return Ok(clamp_rows(cost::estimate_array_length(&call.args[0])));
+    }
+    Ok(clamp_rows(facts.rows))
 }
 
 /// Rows of `generate_series` over integer constants.

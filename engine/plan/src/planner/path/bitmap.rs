@@ -1,12 +1,17 @@
 //! Bitmap scan paths, which combine several indexes or the arms of an OR (`generate_bitmap_or_paths` and
 //! `choose_bitmap_and` in PostgreSQL's indxpath.c, with costs from costsize.c).
 
+use super::index_paths::is_index_predicate_implied;
 use super::order::DISABLE_COST;
+use super::parameterized_subquery::enclosing_loop_count;
+use super::partial_index::unimplied_predicate_parts;
+use crate::builder::Builder;
 use crate::equal::exprs_equal;
 use crate::hints::MethodSet;
 use crate::metadata::{IndexForm, IndexInfo};
 use crate::planner::conditions::clause::{Clause, split_conjuncts};
-use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::conditions::implication::implies;
+use crate::planner::estimate::cost::{clamp_rows, exprs_cost};
 use crate::planner::estimate::index_cost::pages_fetched;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, Path, PathKind};
@@ -30,7 +35,7 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        let loops = self.enclosing_loop_count(clauses.iter());
+        let loops = enclosing_loop_count(self.builder, clauses.iter());
         if let Some(bitmap) = self.best_bitmap(range, clauses, clauses, loops)? {
             self.add_path(paths, self.bitmap_heap_path(range, &bitmap, clauses, loops)?);
         }
@@ -133,7 +138,7 @@ impl LevelPlanner<'_, '_> {
                             && self.is_covering_index(range, index, all, &[]))
             };
             if (!conditions.is_empty() || is_whole_of_use())
-                && self.is_index_predicate_implied(range, index, all)?
+                && is_index_predicate_implied(self.builder, range, index, all)?
             {
                 found.push(Rc::new(self.index_bitmap(range, index, conditions, loops)?));
             }
@@ -158,7 +163,7 @@ impl LevelPlanner<'_, '_> {
         }
         // Lossy pages also contain rows outside the index's predicate, so it must be rechecked.
         if base.restrictions.iter().all(|clause| clause.security_level.is_none()) {
-            exprs.extend(self.unimplied_predicate_parts(range, index, &conditions)?);
+            exprs.extend(unimplied_predicate_parts(self.builder, range, index, &conditions)?);
         }
         Ok(BitmapPath {
             total_cost: cost.total,
@@ -194,33 +199,10 @@ impl LevelPlanner<'_, '_> {
         }
         let tuples = self.base_rels[&range].tuples;
         let selectivity = parts.iter().map(|part| part.selectivity).sum::<f64>().min(1.0);
-        let total_cost = self.combined_cost(&parts, true);
+        let total_cost = combined_cost(self.builder, &parts, true);
         let exprs = vec![Expr::Or(parts.iter().map(|part| conjunction(&part.exprs)).collect())];
         let rows = clamp_rows(selectivity * tuples);
         Ok(Some(Rc::new(BitmapPath { kind: BitmapKind::Or(parts), total_cost, selectivity, rows, exprs })))
-    }
-
-    fn combined_cost(&self, parts: &[Rc<BitmapPath>], union: bool) -> f64 {
-        let operator = self.builder.ctx.settings.cpu_operator_cost;
-        let mut total = 0.0;
-        for (at, part) in parts.iter().enumerate() {
-            total += self.bitmap_cost(part);
-            // An index scan adds its rows to a union as it finds them.
-            if at > 0 && !(union && matches!(part.kind, BitmapKind::Index { .. })) {
-                total += COMBINE_COST_IN_OPERATORS * operator;
-            }
-        }
-        total
-    }
-
-    /// The cost of making a bitmap (`cost_bitmap_tree_node`).
-    fn bitmap_cost(&self, bitmap: &BitmapPath) -> f64 {
-        match &bitmap.kind {
-            BitmapKind::Index { .. } => {
-                bitmap.total_cost + 0.1 * self.builder.ctx.settings.cpu_operator_cost * bitmap.rows
-            }
-            _ => bitmap.total_cost,
-        }
     }
 
     /// Returns the intersection of bitmaps that gives the cheapest scan. This is often a single bitmap.
@@ -232,7 +214,7 @@ impl LevelPlanner<'_, '_> {
         loops: f64,
     ) -> PgResult<Option<Rc<BitmapPath>>> {
         candidates.sort_by(|a, b| {
-            let cost = self.bitmap_cost(a).total_cmp(&self.bitmap_cost(b));
+            let cost = bitmap_cost(self.builder, a).total_cmp(&bitmap_cost(self.builder, b));
             cost.then(a.selectivity.total_cmp(&b.selectivity))
         });
         candidates.truncate(MAX_CANDIDATES);
@@ -267,7 +249,7 @@ impl LevelPlanner<'_, '_> {
     fn intersect_bitmaps(&self, range: usize, parts: &[Rc<BitmapPath>]) -> BitmapPath {
         let selectivity: f64 = parts.iter().map(|part| part.selectivity).product();
         BitmapPath {
-            total_cost: self.combined_cost(parts, false),
+            total_cost: combined_cost(self.builder, parts, false),
             selectivity,
             rows: clamp_rows(selectivity * self.base_rels[&range].tuples),
             exprs: parts.iter().flat_map(|part| part.exprs.iter().cloned()).collect(),
@@ -296,8 +278,8 @@ impl LevelPlanner<'_, '_> {
         let (random, sequential) = (settings.random_page_cost, settings.seq_page_cost);
         let per_page =
             if pages >= 2.0 { random - (random - sequential) * (pages / table).sqrt() } else { random };
-        let quals = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?;
-        let mut startup = self.bitmap_cost(bitmap) + quals.startup;
+        let quals = exprs_cost(self.builder, clauses.iter().map(|clause| &clause.expr))?;
+        let mut startup = bitmap_cost(self.builder, bitmap) + quals.startup;
         if !base.allows_method(MethodSet::BITMAP_SCAN, settings.enable_bitmapscan) {
             startup += DISABLE_COST;
         }
@@ -319,7 +301,7 @@ impl LevelPlanner<'_, '_> {
         bitmap.collect_clauses(&mut guaranteed);
         for clause in clauses.iter().filter(|clause| matches!(clause.expr, Expr::Or(_))) {
             let certain = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.is_derived(expr)));
-            if self.implies(&certain, &clause.expr)? {
+            if implies(self.builder, &certain, &clause.expr)? {
                 guaranteed.push(clause.clone());
             }
         }
@@ -342,6 +324,29 @@ impl LevelPlanner<'_, '_> {
             width: base.width,
             order: Vec::new(),
         })
+    }
+}
+
+fn combined_cost(builder: &Builder<'_>, parts: &[Rc<BitmapPath>], union: bool) -> f64 {
+    let operator = builder.ctx.settings.cpu_operator_cost;
+    let mut total = 0.0;
+    for (at, part) in parts.iter().enumerate() {
+        total += bitmap_cost(builder, part);
+        // An index scan adds its rows to a union as it finds them.
+        if at > 0 && !(union && matches!(part.kind, BitmapKind::Index { .. })) {
+            total += COMBINE_COST_IN_OPERATORS * operator;
+        }
+    }
+    total
+}
+
+/// The cost of making a bitmap (`cost_bitmap_tree_node`).
+fn bitmap_cost(builder: &Builder<'_>, bitmap: &BitmapPath) -> f64 {
+    match &bitmap.kind {
+        BitmapKind::Index { .. } => {
+            bitmap.total_cost + 0.1 * builder.ctx.settings.cpu_operator_cost * bitmap.rows
+        }
+        _ => bitmap.total_cost,
     }
 }
 

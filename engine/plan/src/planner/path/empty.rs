@@ -2,6 +2,7 @@
 //!
 //! As in PostgreSQL, the other side's volatile calls are then not made.
 
+use crate::builder::Builder;
 use crate::join::JoinType;
 use crate::metadata::Rewrite;
 use crate::planner::conditions::clause::split_conjuncts;
@@ -28,18 +29,6 @@ impl LevelPlanner<'_, '_> {
             })
     }
 
-    /// Removes the empty branches of a UNION ALL, each given by its paths. At least one branch is kept.
-    pub(super) fn drop_empty_branches(&self, branches: &mut Vec<Vec<Rc<Path>>>) {
-        if !self.builder.is_enabled(Rewrite::EmptyRelations) {
-            return;
-        }
-        if branches.iter().all(|paths| has_no_rows(paths)) {
-            branches.truncate(1);
-        } else {
-            branches.retain(|paths| !has_no_rows(paths));
-        }
-    }
-
     /// Copies the conjuncts of HAVING that have no aggregate into WHERE, if the query has no grouping keys. They have
     /// the same value for all rows, so a false copy avoids reading any row.
     pub(super) fn copy_having_to_where(&mut self) {
@@ -59,6 +48,18 @@ impl LevelPlanner<'_, '_> {
             gates.extend(self.query.jointree.quals.take());
             self.query.jointree.quals = Some(Expr::And(gates));
         }
+    }
+}
+
+/// Removes the empty branches of a UNION ALL, each given by its paths. At least one branch is kept.
+pub(super) fn drop_empty_branches(builder: &Builder<'_>, branches: &mut Vec<Vec<Rc<Path>>>) {
+    if !builder.is_enabled(Rewrite::EmptyRelations) {
+        return;
+    }
+    if branches.iter().all(|paths| has_no_rows(paths)) {
+        branches.truncate(1);
+    } else {
+        branches.retain(|paths| !has_no_rows(paths));
     }
 }
 

@@ -1,7 +1,8 @@
 //! GROUP BY, aggregates and HAVING.
 
 use crate::aggregate::AggStrategy;
-use crate::planner::estimate::cost::{self, AggregateCosts, Cost, clamp_rows};
+use crate::builder::Builder;
+use crate::planner::estimate::cost::{self, AggregateCosts, Cost, clamp_rows, exprs_cost};
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, AggregateSpec, Path, PathKey, PathKind, SortItem};
@@ -17,7 +18,7 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Plans the grouping of the joined rows. Afterwards the query's expressions refer to the grouping's output.
     pub(crate) fn plan_grouping(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
-        let group_by = self.preprocess_group_clause();
+        let group_by = preprocess_group_clause(&self.query);
         let keys: Vec<Expr> =
             group_by.iter().map(|key| self.query.target_list[key.target].expr.clone()).collect();
         // Keys that are not plain columns are computed below the grouping.
@@ -66,30 +67,6 @@ impl LevelPlanner<'_, '_> {
         Ok(result)
     }
 
-    /// Returns the GROUP BY keys without duplicates, reordered to match ORDER BY as far as possible
-    /// (`preprocess_groupclause`).
-    fn preprocess_group_clause(&self) -> Vec<SortGroup> {
-        let group_by = &self.query.group_by;
-        if self.query.grouping_sets.is_some() {
-            return group_by.clone();
-        }
-        let mut result: Vec<SortGroup> = Vec::new();
-        for sort in &self.query.sort {
-            match group_by.iter().find(|key| key.target == sort.target && key.eq_operator == sort.eq_operator)
-            {
-                // Use the direction of ORDER BY, so that one sort serves both.
-                Some(_) if sort.sort_operator != 0 => result.push(*sort),
-                _ => break,
-            }
-        }
-        for key in group_by {
-            if !result.iter().any(|known| known.target == key.target) {
-                result.push(*key);
-            }
-        }
-        result
-    }
-
     fn group_count(&self, keys: &[Expr], rows: f64) -> PgResult<f64> {
         match &self.query.grouping_sets {
             None if keys.is_empty() => Ok(1.0),
@@ -115,7 +92,9 @@ impl LevelPlanner<'_, '_> {
         estimated_groups: f64,
     ) -> PgResult<AggregateSpec> {
         let (mut calls, mut grouping_calls) = (Vec::new(), Vec::new());
-        self.for_each_expr_above_grouping(&mut |expr| collect_calls(expr, &mut calls, &mut grouping_calls));
+        for_each_expr_above_grouping(&self.query, &mut |expr| {
+            collect_calls(expr, &mut calls, &mut grouping_calls)
+        });
         let dependent_columns = self.dependent_columns(keys, &calls);
         let mut outputs: Vec<Expr> = keys.to_vec();
         outputs.extend(dependent_columns.iter().cloned());
@@ -130,7 +109,7 @@ impl LevelPlanner<'_, '_> {
         for call in &mut calls {
             call.args[..call.direct_args]
                 .iter_mut()
-                .for_each(|arg| self.replace_with_grouping_outputs(arg, &outputs, range));
+                .for_each(|arg| replace_with_grouping_outputs(self.builder, arg, &outputs, range));
         }
         let mut having = Vec::new();
         if let Some(condition) = self.query.having.take() {
@@ -159,19 +138,6 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Calls `f` on every expression that is evaluated above the grouping.
-    pub(crate) fn for_each_expr_above_grouping(&self, f: &mut dyn FnMut(&Expr)) {
-        self.query.target_list.iter().for_each(|entry| f(&entry.expr));
-        self.query.having.iter().for_each(&mut *f);
-        for window in &self.query.windows {
-            for bound in [&window.frame.start, &window.frame.end] {
-                if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
-                    f(offset);
-                }
-            }
-        }
-    }
-
     /// Replaces the values that the grouping computes by its output columns, in all expressions above it.
     fn replace_exprs_above_grouping(&mut self, group_by: &[SortGroup], outputs: &[Expr], range: usize) {
         let mut query = std::mem::replace(&mut self.query, super::base::empty_query());
@@ -181,48 +147,20 @@ impl LevelPlanner<'_, '_> {
             let key = group_by.iter().position(|key| key.target == at);
             match key.filter(|_| query.grouping_sets.is_some() || properties::is_volatile(&entry.expr)) {
                 Some(key) => entry.expr = self.builder.computed_var(range, key),
-                None => self.replace_with_grouping_outputs(&mut entry.expr, outputs, range),
+                None => replace_with_grouping_outputs(self.builder, &mut entry.expr, outputs, range),
             }
         }
         if let Some(having) = &mut query.having {
-            self.replace_with_grouping_outputs(having, outputs, range);
+            replace_with_grouping_outputs(self.builder, having, outputs, range);
         }
         for window in &mut query.windows {
             for bound in [&mut window.frame.start, &mut window.frame.end] {
                 if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
-                    self.replace_with_grouping_outputs(offset, outputs, range);
+                    replace_with_grouping_outputs(self.builder, offset, outputs, range);
                 }
             }
         }
         self.query = query;
-    }
-
-    fn replace_with_grouping_outputs(&self, expr: &mut Expr, outputs: &[Expr], range: usize) {
-        visit::rewrite(expr, 0, &mut |node, depth| {
-            let found = match &*node {
-                // Inside a subquery, an aggregate of this level has `levels_up` equal to the nesting depth.
-                Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
-                    let mut own = (**aggregate).clone();
-                    own.levels_up = 0;
-                    let own = Expr::Aggregate(Box::new(own));
-                    outputs.iter().position(|output| *output == own)
-                }
-                Expr::Grouping { keys, levels_up } if *levels_up == depth => {
-                    let own = Expr::Grouping { keys: keys.clone(), levels_up: 0 };
-                    outputs.iter().position(|output| crate::equal::exprs_equal(output, &own))
-                }
-                Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::Const { .. } => None,
-                Expr::Call(call) if depth == 0 && referenced_key(call).is_some() => referenced_key(call),
-                other => outputs.iter().position(|output| matches_group_key(output, other, depth)),
-            };
-            match found {
-                Some(index) => {
-                    *node = self.builder.computed_var(range, index);
-                    false
-                }
-                None => true,
-            }
-        });
     }
 
     /// Returns the non-key columns that are used above the grouping. They are functionally dependent on a grouped
@@ -246,7 +184,7 @@ impl LevelPlanner<'_, '_> {
                 true
             });
         };
-        self.for_each_expr_above_grouping(&mut gather);
+        for_each_expr_above_grouping(&self.query, &mut gather);
         calls.iter().flat_map(|call| &call.args[..call.direct_args]).for_each(gather);
         carried
     }
@@ -258,7 +196,7 @@ impl LevelPlanner<'_, '_> {
         order: Option<&[PathKey]>,
     ) -> PgResult<Vec<Rc<Path>>> {
         let Some(cheapest) = path::cheapest_total(&paths).cloned() else { return Ok(paths) };
-        let costs = self.aggregate_costs(spec)?;
+        let costs = aggregate_costs(self.builder, spec)?;
         let mut result = Vec::new();
         let ordered_input = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
         if spec.keys.is_empty() {
@@ -266,7 +204,7 @@ impl LevelPlanner<'_, '_> {
             self.add_path(&mut result, path);
             return Ok(result);
         }
-        let may_hash = !ordered_input && self.are_keys_hashable(&spec.keys)?;
+        let may_hash = !ordered_input && are_keys_hashable(self.builder, &spec.keys)?;
         // Constant keys need no sort, and DataFusion runs a sorted grouping only together with its sort.
         let hashes_constants = may_hash && self.builder.ctx.settings.decorrelates_aggregates;
         if let Some(order) = order.filter(|order| !(order.is_empty() && hashes_constants)) {
@@ -316,7 +254,7 @@ impl LevelPlanner<'_, '_> {
         spec: &AggregateSpec,
         cost: Cost,
     ) -> PgResult<Path> {
-        let (groups, having) = (spec.estimated_groups, self.exprs_cost(&spec.having)?);
+        let (groups, having) = (spec.estimated_groups, exprs_cost(self.builder, &spec.having)?);
         let selectivity = spec
             .having
             .iter()
@@ -332,47 +270,6 @@ impl LevelPlanner<'_, '_> {
             width,
             order: Vec::new(),
         })
-    }
-
-    pub(super) fn aggregate_costs(&self, spec: &AggregateSpec) -> PgResult<AggregateCosts> {
-        let operator = self.builder.ctx.settings.cpu_operator_cost;
-        let mut costs = AggregateCosts { transition: Cost::default(), final_functions: Cost::default() };
-        for call in &spec.calls {
-            costs.transition.total += operator;
-            let args = self.exprs_cost(call.args.iter().chain(&call.filter))?;
-            costs.transition.startup += args.startup;
-            costs.transition.total += args.total;
-            let facts = self.builder.ctx.catalog.aggregate_info(call.proc_oid)?;
-            if facts.is_some_and(|facts| facts.final_symbol.is_some()) {
-                costs.final_functions.total += operator;
-            }
-        }
-        Ok(costs)
-    }
-
-    /// Whether all keys can be hashed.
-    pub(crate) fn are_groups_hashable(&self, keys: &[SortGroup], targets: &[TargetEntry]) -> PgResult<bool> {
-        for key in keys {
-            if !self.can_hash(key.eq_operator, targets[key.target].expr.ty().type_oid)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    fn are_keys_hashable(&self, keys: &[SortItem]) -> PgResult<bool> {
-        for key in keys {
-            if !self.can_hash(key.operator, key.expr.ty().type_oid)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    fn can_hash(&self, operator: redoubt_functions::Oid, type_oid: redoubt_functions::Oid) -> PgResult<bool> {
-        let catalog = self.builder.ctx.catalog;
-        Ok(catalog.operator(operator)?.is_some_and(|facts| facts.can_hash)
-            && catalog.is_hashable(type_oid)?)
     }
 
     /// Builds a hashed DISTINCT path, which is an aggregation without aggregates.
@@ -418,7 +315,7 @@ impl LevelPlanner<'_, '_> {
         let mut columns: Vec<(usize, Expr)> = Vec::new();
         let mut factor: f64 = 1.0;
         for expr in exprs {
-            let expr = self.expand_computed_columns(expr);
+            let expr = expand_computed_columns(self.builder, expr);
             if expr.ty().type_oid == redoubt_functions::types::BOOL && !matches!(expr, Expr::Var(_)) {
                 factor *= 2.0;
                 continue;
@@ -441,25 +338,137 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(clamp_rows(total.min(rows)))
     }
+}
 
-    /// Expands the computed columns of an expression down to base columns.
-    fn expand_computed_columns(&self, expr: &Expr) -> Expr {
-        let mut result = expr.clone();
-        for _ in 0..8 {
-            let mut changed = false;
-            inspect::replace_vars(&mut result, &mut |var| match &self.builder.ranges[var.rt].kind {
-                crate::range::RangeKind::Computed(exprs) => {
-                    changed = true;
-                    exprs.get(var.attno as usize - 1).cloned()
-                }
-                _ => None,
-            });
-            if !changed || copies::expr_node_count(&result) > copies::MAX_ADDED_NODES {
-                break;
+/// Returns the GROUP BY keys without duplicates, reordered to match ORDER BY as far as possible
+/// (`preprocess_groupclause`).
+fn preprocess_group_clause(query: &Query) -> Vec<SortGroup> {
+    let group_by = &query.group_by;
+    if query.grouping_sets.is_some() {
+        return group_by.clone();
+    }
+    let mut result: Vec<SortGroup> = Vec::new();
+    for sort in &query.sort {
+        match group_by.iter().find(|key| key.target == sort.target && key.eq_operator == sort.eq_operator) {
+            // Use the direction of ORDER BY, so that one sort serves both.
+            Some(_) if sort.sort_operator != 0 => result.push(*sort),
+            _ => break,
+        }
+    }
+    for key in group_by {
+        if !result.iter().any(|known| known.target == key.target) {
+            result.push(*key);
+        }
+    }
+    result
+}
+
+/// Calls `f` on every expression that is evaluated above the grouping.
+pub(crate) fn for_each_expr_above_grouping(query: &Query, f: &mut dyn FnMut(&Expr)) {
+    query.target_list.iter().for_each(|entry| f(&entry.expr));
+    query.having.iter().for_each(&mut *f);
+    for window in &query.windows {
+        for bound in [&window.frame.start, &window.frame.end] {
+            if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
+                f(offset);
             }
         }
-        result
     }
+}
+
+fn replace_with_grouping_outputs(builder: &Builder<'_>, expr: &mut Expr, outputs: &[Expr], range: usize) {
+    visit::rewrite(expr, 0, &mut |node, depth| {
+        let found = match &*node {
+            // Inside a subquery, an aggregate of this level has `levels_up` equal to the nesting depth.
+            Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
+                let mut own = (**aggregate).clone();
+                own.levels_up = 0;
+                let own = Expr::Aggregate(Box::new(own));
+                outputs.iter().position(|output| *output == own)
+            }
+            Expr::Grouping { keys, levels_up } if *levels_up == depth => {
+                let own = Expr::Grouping { keys: keys.clone(), levels_up: 0 };
+                outputs.iter().position(|output| crate::equal::exprs_equal(output, &own))
+            }
+            Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::Const { .. } => None,
+            Expr::Call(call) if depth == 0 && referenced_key(call).is_some() => referenced_key(call),
+            other => outputs.iter().position(|output| matches_group_key(output, other, depth)),
+        };
+        match found {
+            Some(index) => {
+                *node = builder.computed_var(range, index);
+                false
+            }
+            None => true,
+        }
+    });
+}
+
+pub(super) fn aggregate_costs(builder: &Builder<'_>, spec: &AggregateSpec) -> PgResult<AggregateCosts> {
+    let operator = builder.ctx.settings.cpu_operator_cost;
+    let mut costs = AggregateCosts { transition: Cost::default(), final_functions: Cost::default() };
+    for call in &spec.calls {
+        costs.transition.total += operator;
+        let args = exprs_cost(builder, call.args.iter().chain(&call.filter))?;
+        costs.transition.startup += args.startup;
+        costs.transition.total += args.total;
+        let facts = builder.ctx.catalog.aggregate_info(call.proc_oid)?;
+        if facts.is_some_and(|facts| facts.final_symbol.is_some()) {
+            costs.final_functions.total += operator;
+        }
+    }
+    Ok(costs)
+}
+
+/// Whether all keys can be hashed.
+pub(crate) fn are_groups_hashable(
+    builder: &Builder<'_>,
+    keys: &[SortGroup],
+    targets: &[TargetEntry],
+) -> PgResult<bool> {
+    for key in keys {
+        if !can_hash(builder, key.eq_operator, targets[key.target].expr.ty().type_oid)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn are_keys_hashable(builder: &Builder<'_>, keys: &[SortItem]) -> PgResult<bool> {
+    for key in keys {
+        if !can_hash(builder, key.operator, key.expr.ty().type_oid)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn can_hash(
+    builder: &Builder<'_>,
+    operator: redoubt_functions::Oid,
+    type_oid: redoubt_functions::Oid,
+) -> PgResult<bool> {
+    let catalog = builder.ctx.catalog;
+    Ok(catalog.operator(operator)?.is_some_and(|facts| facts.can_hash) && catalog.is_hashable(type_oid)?)
+}
+
+/// Expands the computed columns of an expression down to base columns.
+fn expand_computed_columns(builder: &Builder<'_>, expr: &Expr) -> Expr {
+    let mut result = expr.clone();
+    for _ in 0..8 {
+        let mut changed = false;
+        inspect::replace_vars(&mut result, &mut |var| match &builder.ranges[var.rt].kind {
+            crate::range::RangeKind::Computed(exprs) => {
+                changed = true;
+                exprs.get(var.attno as usize - 1).cloned()
+            }
+            _ => None,
+        });
+        if !changed || copies::expr_node_count(&result) > copies::MAX_ADDED_NODES {
+            break;
+        }
+    }
+    result
 }
 
 /// Whether an expression may be replaced by the value of a grouping key. Inside a subquery only columns match, because

@@ -6,8 +6,10 @@
 
 mod chains;
 
+use super::grouping::{aggregate_costs, are_groups_hashable};
 use super::order::DISABLE_COST;
 use crate::aggregate::AggStrategy;
+use crate::builder::Builder;
 use crate::planner::estimate::cost::{self, Cost};
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, AggregateSpec, Path, PathKey, PathKind};
@@ -100,7 +102,7 @@ impl LevelPlanner<'_, '_> {
             let keys = Vec::from_iter(set.iter().map(|key| spec.keys[*key].expr.clone()));
             groups.push(self.estimate_groups(&keys, cheapest.rows)?);
         }
-        let room = self.max_hashed_groups(spec, cheapest)
+        let room = max_hashed_groups(self.builder, spec, cheapest)
             - all_sorted.hashed_sets.iter().map(|(set, _)| groups[*set]).sum::<f64>();
         let hashable = self.hashable_chains(&all_sorted, spec, targets, &groups)?;
 
@@ -122,7 +124,7 @@ impl LevelPlanner<'_, '_> {
         for (input, passes) in ways {
             let spec = Rc::new(AggregateSpec { passes, ..spec.clone() });
             let (cost, order) =
-                (self.passes_cost(&input, &spec, &groups)?, self.grouping_output_order(&spec)?);
+                (passes_cost(self.builder, &input, &spec, &groups)?, self.grouping_output_order(&spec)?);
             let kind = PathKind::Aggregate {
                 sub: input.clone(),
                 spec: spec.clone(),
@@ -131,17 +133,6 @@ impl LevelPlanner<'_, '_> {
             self.add_path(&mut result, Path { order, ..self.grouped_path(kind, &input, &spec, cost)? });
         }
         Ok(result)
-    }
-
-    /// Returns the number of groups that fit in the memory for hash tables. It is unlimited if sorts are disabled, and
-    /// the tables then spill.
-    fn max_hashed_groups(&self, spec: &AggregateSpec, input: &Path) -> f64 {
-        const HASH_ENTRY_BYTES: f64 = 56.0;
-        let settings = self.builder.ctx.settings;
-        let group_bytes =
-            HASH_ENTRY_BYTES + f64::from(input.width) + (spec.calls.len() * size_of::<Datum>()) as f64;
-        let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
-        if settings.enable_sort { memory_bytes / group_bytes } else { f64::INFINITY }
     }
 
     /// Returns the chains of nested grouping sets that may be hashed, each with its number of groups.
@@ -156,39 +147,12 @@ impl LevelPlanner<'_, '_> {
         let sorts = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
         let mut found = Vec::new();
         for (at, chain) in passes.sorted_chains.iter().enumerate() {
-            if !sorts && self.are_groups_hashable(&group_keys_at(&self.query, &chain.keys), targets)? {
+            if !sorts && are_groups_hashable(self.builder, &group_keys_at(&self.query, &chain.keys), targets)?
+            {
                 found.push((at, chain.sets.iter().map(|(set, _)| groups[*set]).sum::<f64>()));
             }
         }
         Ok(found)
-    }
-
-    fn passes_cost(&self, input: &Path, spec: &AggregateSpec, groups: &[f64]) -> PgResult<Cost> {
-        let (settings, costs, passes) =
-            (self.builder.ctx.settings, self.aggregate_costs(spec)?, &spec.passes);
-        let added = |strategy: AggStrategy, keys: &[usize], groups: f64| {
-            let rows = (input, f64::from(input.width));
-            cost::aggregate_cost(settings, strategy, &costs, keys.len(), groups, rows).total
-                - input.total_cost
-        };
-        let sorts = passes.sorted_chains.len().saturating_sub(1);
-        let mut total =
-            input.total_cost + sorts as f64 * cost::sort_cost(settings, input.rows, input.width, 0.0).total;
-        for chain in &passes.sorted_chains {
-            total +=
-                added(AggStrategy::Sorted, &chain.keys, chain.sets.iter().map(|(set, _)| groups[*set]).sum());
-        }
-        for (set, keys) in &passes.hashed_sets {
-            total += added(AggStrategy::Hashed, keys, groups[*set]);
-        }
-        let startup = match passes.input_sort_keys() {
-            [] => total - settings.cpu_tuple_cost * groups.iter().sum::<f64>(),
-            _ => input.startup_cost,
-        };
-        let disabled = usize::from(!settings.enable_hashagg) * passes.hashed_sets.len()
-            + usize::from(!settings.enable_sort) * sorts;
-        let penalty = DISABLE_COST * disabled as f64;
-        Ok(Cost { startup: startup + penalty, total: total + penalty })
     }
 
     /// Returns the output order of a grouping with grouping sets. If they form a single sorted chain, each subtotal
@@ -208,6 +172,43 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(order)
     }
+}
+
+/// Returns the number of groups that fit in the memory for hash tables. It is unlimited if sorts are disabled, and
+/// the tables then spill.
+fn max_hashed_groups(builder: &Builder<'_>, spec: &AggregateSpec, input: &Path) -> f64 {
+    const HASH_ENTRY_BYTES: f64 = 56.0;
+    let settings = builder.ctx.settings;
+    let group_bytes =
+        HASH_ENTRY_BYTES + f64::from(input.width) + (spec.calls.len() * size_of::<Datum>()) as f64;
+    let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
+    if settings.enable_sort { memory_bytes / group_bytes } else { f64::INFINITY }
+}
+
+fn passes_cost(builder: &Builder<'_>, input: &Path, spec: &AggregateSpec, groups: &[f64]) -> PgResult<Cost> {
+    let (settings, costs, passes) = (builder.ctx.settings, aggregate_costs(builder, spec)?, &spec.passes);
+    let added = |strategy: AggStrategy, keys: &[usize], groups: f64| {
+        let rows = (input, f64::from(input.width));
+        cost::aggregate_cost(settings, strategy, &costs, keys.len(), groups, rows).total - input.total_cost
+    };
+    let sorts = passes.sorted_chains.len().saturating_sub(1);
+    let mut total =
+        input.total_cost + sorts as f64 * cost::sort_cost(settings, input.rows, input.width, 0.0).total;
+    for chain in &passes.sorted_chains {
+        total +=
+            added(AggStrategy::Sorted, &chain.keys, chain.sets.iter().map(|(set, _)| groups[*set]).sum());
+    }
+    for (set, keys) in &passes.hashed_sets {
+        total += added(AggStrategy::Hashed, keys, groups[*set]);
+    }
+    let startup = match passes.input_sort_keys() {
+        [] => total - settings.cpu_tuple_cost * groups.iter().sum::<f64>(),
+        _ => input.startup_cost,
+    };
+    let disabled = usize::from(!settings.enable_hashagg) * passes.hashed_sets.len()
+        + usize::from(!settings.enable_sort) * sorts;
+    let penalty = DISABLE_COST * disabled as f64;
+    Ok(Cost { startup: startup + penalty, total: total + penalty })
 }
 
 /// Selects the chains of nested grouping sets to hash, as many as fit in `room` groups. Each hashed chain saves one

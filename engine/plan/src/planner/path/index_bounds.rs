@@ -2,9 +2,10 @@
 //! pattern or the first and last address of a network. The condition remains as a filter.
 
 use super::index_paths::matches_column;
+use crate::builder::Builder;
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
-use crate::planner::level::LevelPlanner;
+use crate::planner::conditions::equivalence::operator_expr;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, types};
@@ -20,63 +21,57 @@ const GREATER_STRATEGY: u8 = 5;
 /// The OID of the operator `^@`.
 const STARTS_WITH_OPERATOR: redoubt_functions::Oid = 3877;
 
-impl LevelPlanner<'_, '_> {
-    /// Returns comparisons on a B-tree column that are true whenever the clause is.
-    pub(crate) fn implied_bounds(
-        &self,
-        range: usize,
-        index: &IndexInfo,
-        column: usize,
-        clause: &Clause,
-    ) -> PgResult<Vec<Rc<Clause>>> {
-        let (Expr::Call(call), column) = (&clause.expr, &index.columns[column]) else {
-            return Ok(Vec::new());
-        };
-        let side = usize::from(matches!(&*call.name, "network_sup" | "network_supeq"));
-        if !redoubt_version::is_built_in(call.proc_oid)
-            || call.args.len() != 2
-            || !matches_column(range, column, &call.args[side])
-            || !self.builder.is_deterministic(call.input_collation)
-        {
-            return Ok(Vec::new());
-        }
-        let bounds = match (&*call.name, &call.args[1 - side]) {
-            (
-                name @ ("network_sub" | "network_subeq" | "network_sup" | "network_supeq"),
-                Expr::Const { value: Datum::Inet(network), ty },
-            ) => {
-                let [first, last] =
-                    network.network_bounds().map(|end| Expr::Const { value: Datum::Inet(end), ty: *ty });
-                vec![
-                    (if name.ends_with("eq") { GREATER_EQUAL_STRATEGY } else { GREATER_STRATEGY }, first),
-                    (LESS_EQUAL_STRATEGY, last),
-                ]
-            }
-            _ => pattern_bounds(call, column.opclass_input_type == types::BPCHAR),
-        };
-        let mut found = Vec::new();
-        for (strategy, value) in bounds {
-            let operator = match strategy {
-                _ if index.is_ordered() && (strategy == EQUAL_STRATEGY || column.collator.is_none()) => {
-                    self.builder.ctx.catalog.btree_operator(
-                        column.family,
-                        strategy,
-                        column.opclass_input_type,
-                        value.ty().type_oid,
-                    )?
-                }
-                EQUAL_STRATEGY | GREATER_EQUAL_STRATEGY if value.ty().type_oid == types::TEXT => {
-                    STARTS_WITH_OPERATOR
-                }
-                _ => continue,
-            };
-            let bound = self.operator_expr(operator, call.args[side].clone(), value, column.collation)?;
-            found.extend(
-                bound.map(|expr| Rc::new(Clause { selectivity: Cell::new(-1.0), ..clause.with_expr(expr) })),
-            );
-        }
-        Ok(found)
+/// Returns comparisons on a B-tree column that are true whenever the clause is.
+pub(crate) fn implied_bounds(
+    builder: &Builder<'_>,
+    range: usize,
+    index: &IndexInfo,
+    column: usize,
+    clause: &Clause,
+) -> PgResult<Vec<Rc<Clause>>> {
+    let (Expr::Call(call), column) = (&clause.expr, &index.columns[column]) else {
+        return Ok(Vec::new());
+    };
+    let side = usize::from(matches!(&*call.name, "network_sup" | "network_supeq"));
+    if !redoubt_version::is_built_in(call.proc_oid)
+        || call.args.len() != 2
+        || !matches_column(range, column, &call.args[side])
+        || !builder.is_deterministic(call.input_collation)
+    {
+        return Ok(Vec::new());
     }
+    let bounds = match (&*call.name, &call.args[1 - side]) {
+        (
+            name @ ("network_sub" | "network_subeq" | "network_sup" | "network_supeq"),
+            Expr::Const { value: Datum::Inet(network), ty },
+        ) => {
+            let [first, last] =
+                network.network_bounds().map(|end| Expr::Const { value: Datum::Inet(end), ty: *ty });
+            vec![
+                (if name.ends_with("eq") { GREATER_EQUAL_STRATEGY } else { GREATER_STRATEGY }, first),
+                (LESS_EQUAL_STRATEGY, last),
+            ]
+        }
+        _ => pattern_bounds(call, column.opclass_input_type == types::BPCHAR),
+    };
+    let mut found = Vec::new();
+    for (strategy, value) in bounds {
+        let operator = match strategy {
+            _ if index.is_ordered() && (strategy == EQUAL_STRATEGY || column.collator.is_none()) => builder
+                .ctx
+                .catalog
+                .btree_operator(column.family, strategy, column.opclass_input_type, value.ty().type_oid)?,
+            EQUAL_STRATEGY | GREATER_EQUAL_STRATEGY if value.ty().type_oid == types::TEXT => {
+                STARTS_WITH_OPERATOR
+            }
+            _ => continue,
+        };
+        let bound = operator_expr(builder, operator, call.args[side].clone(), value, column.collation)?;
+        found.extend(
+            bound.map(|expr| Rc::new(Clause { selectivity: Cell::new(-1.0), ..clause.with_expr(expr) })),
+        );
+    }
+    Ok(found)
 }
 
 /// Returns the bounds implied by a pattern's fixed prefix. In code point order, all strings with the same prefix are

@@ -1,13 +1,17 @@
 //! Builds index scan paths (PostgreSQL's src/backend/optimizer/path/indxpath.c).
 
+use super::index_bounds::implied_bounds;
 use super::order::DISABLE_COST;
 use super::parameterization::with_pairwise_unions;
+use super::parameterized_subquery::enclosing_loop_count;
+use crate::builder::Builder;
 use crate::equal::exprs_equal;
 use crate::hints::MethodSet;
 use crate::metadata::{IndexColumn, IndexForm, IndexInfo, OperatorInfo, Rewrite};
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::conditions::equivalence::key::are_directly_comparable;
 use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::conditions::implication::implies;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
@@ -37,7 +41,7 @@ impl LevelPlanner<'_, '_> {
         let indexes: Vec<Arc<IndexInfo>> = self.base_rels[&range].indexes.clone();
         for index in indexes.iter().filter(|index| index.valid && !index.is_bitmap_only()) {
             if !self.base_rels[&range].may_scan_index(index)
-                || !self.is_index_predicate_implied(range, index, clauses)?
+                || !is_index_predicate_implied(self.builder, range, index, clauses)?
             {
                 continue;
             }
@@ -56,19 +60,6 @@ impl LevelPlanner<'_, '_> {
             self.add_parameterized_scans(range, index, &own, &joins, clauses, paths)?;
         }
         Ok(())
-    }
-
-    pub(crate) fn is_index_predicate_implied(
-        &self,
-        range: usize,
-        index: &IndexInfo,
-        clauses: &[Rc<Clause>],
-    ) -> PgResult<bool> {
-        let Some(predicate) = &index.predicate else { return Ok(true) };
-        let mut predicate = map_to_range(predicate, range);
-        self.builder.fold_condition(&mut predicate)?;
-        let conditions: Vec<&Expr> = clauses.iter().map(|clause| &clause.expr).collect();
-        self.implies(&conditions, &predicate)
     }
 
     /// Returns the clauses that the index can evaluate, ordered by index column.
@@ -91,7 +82,7 @@ impl LevelPlanner<'_, '_> {
                 } else {
                     let mut implied = self.implied_clauses(range, &index.columns[column], clause)?;
                     if clause.relids.len() == 1 {
-                        implied.extend(self.implied_bounds(range, index, column, clause)?);
+                        implied.extend(implied_bounds(self.builder, range, index, column, clause)?);
                     }
                     for clause in implied {
                         let test = self.match_clause(range, index, column, &clause)?;
@@ -116,8 +107,11 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Option<IndexClauseTest>> {
         let column = &index.columns[column];
         if column.opclass_input_type == redoubt_functions::types::BOOL
-            && let Some(value) = TruthTable::from_condition(&clause.expr)
-                .equivalent_key_value(&self.indexed_expr(range, column))
+            && let Some(value) = TruthTable::from_condition(&clause.expr).equivalent_key_value(&indexed_expr(
+                self.builder,
+                range,
+                column,
+            ))
         {
             let Some(strategy) =
                 self.builder.ctx.catalog.operator_strategy(BOOL_EQ_OPERATOR, column.family)?
@@ -388,7 +382,8 @@ impl LevelPlanner<'_, '_> {
         let mut filter: Vec<Rc<Clause>> =
             restrictions.iter().filter(|clause| !tested(clause)).cloned().collect();
         let mut rows = base.rows;
-        let mut loops = self.enclosing_loop_count(conditions.iter().map(|condition| &condition.clause));
+        let mut loops =
+            enclosing_loop_count(self.builder, conditions.iter().map(|condition| &condition.clause));
         if !outer.is_empty() {
             let allowed = outer.union(&RelSet::single(range));
             let movable = base.join_clauses.iter().filter(|clause| {
@@ -470,17 +465,6 @@ impl LevelPlanner<'_, '_> {
             .all(|attno| *attno > 0 && (is_held(*attno) || unread.contains(attno)))
     }
 
-    /// Returns the expression or table column that an index column stores.
-    fn indexed_expr(&self, range: usize, column: &IndexColumn) -> Expr {
-        match &column.expr {
-            Some(expr) => map_to_range(expr, range),
-            None => {
-                let ty = self.builder.ranges[range].column_types[column.attno as usize - 1];
-                crate::builder::column_var(range, column.attno, ty)
-            }
-        }
-    }
-
     /// Returns the sort order of an index scan.
     fn index_order(
         &mut self,
@@ -491,7 +475,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
         for (at, column) in index.columns[..index.key_column_count].iter().enumerate() {
-            let expr = self.indexed_expr(range, column);
+            let expr = indexed_expr(self.builder, range, column);
             // Use only existing classes, since an order that nothing requests is not useful.
             let stripped = strip_relabel(&expr);
             let known = (0..self.equivalence_classes.len()).find(|&at| {
@@ -540,6 +524,30 @@ impl LevelPlanner<'_, '_> {
             })
             .count();
         order[..merging.max(if helps { wanted } else { 0 })].to_vec()
+    }
+}
+
+pub(crate) fn is_index_predicate_implied(
+    builder: &Builder<'_>,
+    range: usize,
+    index: &IndexInfo,
+    clauses: &[Rc<Clause>],
+) -> PgResult<bool> {
+    let Some(predicate) = &index.predicate else { return Ok(true) };
+    let mut predicate = map_to_range(predicate, range);
+    builder.fold_condition(&mut predicate)?;
+    let conditions: Vec<&Expr> = clauses.iter().map(|clause| &clause.expr).collect();
+    implies(builder, &conditions, &predicate)
+}
+
+/// Returns the expression or table column that an index column stores.
+fn indexed_expr(builder: &Builder<'_>, range: usize, column: &IndexColumn) -> Expr {
+    match &column.expr {
+        Some(expr) => map_to_range(expr, range),
+        None => {
+            let ty = builder.ranges[range].column_types[column.attno as usize - 1];
+            crate::builder::column_var(range, column.attno, ty)
+        }
     }
 }
 

@@ -4,6 +4,8 @@
 //! (`expand_inherited_rtentry` and `set_append_rel_pathlist` in PostgreSQL's inherit.c and allpaths.c). Each member has
 //! its own range-table entry, for EXPLAIN and for its indexes. Its columns share the parent's slots.
 
+use super::base::range_width;
+use super::index_paths::is_index_predicate_implied;
 use crate::builder::ChildColumns;
 use crate::metadata::{MemberTable, Rewrite, column_type};
 use crate::planner::conditions::clause::Clause;
@@ -92,7 +94,7 @@ impl LevelPlanner<'_, '_> {
         self.local_ranges.insert(range);
         let size = self.builder.ctx.catalog.relation_size(table.relid)?;
         let mut base = BaseRel::new(range, BaseKind::Table { relid: table.relid, size });
-        base.width = self.range_width(range)?;
+        base.width = range_width(self.builder, range)?;
         self.estimate_base_rel_size(&mut base, local)?;
         self.base_rels.insert(range, base);
         Ok(range)
@@ -410,7 +412,7 @@ impl LevelPlanner<'_, '_> {
         for index in self.base_rels[&member].indexes.clone().iter().filter(|index| index.valid) {
             let own = self.base_rels[&member].restrictions.clone();
             if !self.base_rels[&member].may_scan_index(index)
-                || !self.is_index_predicate_implied(member, index, &own)?
+                || !is_index_predicate_implied(self.builder, member, index, &own)?
             {
                 continue;
             }

@@ -13,7 +13,7 @@ use super::join_search::LegalJoin;
 use super::order::DISABLE_COST;
 use crate::join::JoinType;
 use crate::planner::conditions::clause::Clause;
-use crate::planner::estimate::cost::{self, Cost, clamp_rows};
+use crate::planner::estimate::cost::{self, Cost, clamp_rows, clauses_cost};
 use crate::planner::estimate::join_cost::{self, HashJoinCostInputs, JoinCostInputs, MergeJoinCostInputs};
 use crate::planner::estimate::join_size::MatchFactors;
 use crate::planner::level::{BaseKind, JoinRel, LevelPlanner, SpecialJoin};
@@ -364,9 +364,9 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let rest = non_key_clauses(&pair.clauses, keys);
-        let qual_cost = self.clauses_cost(rest.iter().chain(&pair.filter))?;
+        let qual_cost = clauses_cost(self.builder, rest.iter().chain(&pair.filter))?;
         let charged = if settings.has_runtime_join_filters { &keys[..1] } else { keys };
-        let key_cost = self.clauses_cost(charged)?.total;
+        let key_cost = clauses_cost(self.builder, charged)?.total;
         let hash = HashJoinCostInputs {
             key_count: charged.len() as f64,
             key_cost,

@@ -3,11 +3,12 @@
 //!
 //! The arguments must not be volatile, and neither must a condition that several scans would test.
 
+use super::grouping::for_each_expr_above_grouping;
 use super::index_paths::matches_column;
 use super::select::gating_path;
 use super::upper::{first_row_cost, first_row_path};
 use crate::metadata::Rewrite;
-use crate::planner::estimate::cost::Cost;
+use crate::planner::estimate::cost::{Cost, exprs_cost};
 use crate::planner::level::{BaseKind, LevelPlanner};
 use crate::planner::path::{AggregateSpec, Path, PathKey, PathKind, order_satisfies};
 use crate::planner::prep::pushdown::{ConditionSource, PushdownResult, push_down};
@@ -41,7 +42,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(Vec::new());
         }
         let mut calls = Vec::new();
-        self.for_each_expr_above_grouping(&mut |expr| {
+        for_each_expr_above_grouping(&self.query, &mut |expr| {
             super::grouping::collect_calls(expr, &mut calls, &mut Vec::new())
         });
         let all = calls.iter().map(|call| self.as_min_max_agg(call)).collect::<PgResult<Option<_>>>()?;
@@ -108,7 +109,7 @@ impl LevelPlanner<'_, '_> {
         if self.constant_quals.is_empty() {
             return Ok(scans);
         }
-        let cost = self.exprs_cost(&self.constant_quals)?;
+        let cost = exprs_cost(self.builder, &self.constant_quals)?;
         Ok(scans
             .into_iter()
             .map(|scan| gating_path(scan, self.constant_quals.clone(), cost.startup + cost.total))

@@ -1,5 +1,6 @@
 //! Sort orders: converts ORDER BY and grouping lists to canonical path keys, and sorts paths by them.
 
+use crate::builder::Builder;
 use crate::join::JoinType;
 use crate::planner::conditions::equivalence::EquivalenceMember;
 use crate::planner::estimate::cost;
@@ -72,7 +73,7 @@ impl LevelPlanner<'_, '_> {
                     .iter()
                     .rev()
                     .find(|member| {
-                        member.relids.is_subset_of(relids) && self.is_computed_column(&member.expr)
+                        member.relids.is_subset_of(relids) && is_computed_column(self.builder, &member.expr)
                     })
                     .or_else(|| class.members.iter().find(|member| self.is_member_available(member, relids)))
                     .or_else(|| class.member_computable_from_rels(relids))
@@ -103,11 +104,6 @@ impl LevelPlanner<'_, '_> {
                 && !relids.is_subset_of(&join.right)
         };
         !member.is_constant && member.relids.is_subset_of(relids) && !self.special_joins.iter().any(hides)
-    }
-
-    fn is_computed_column(&self, expr: &Expr) -> bool {
-        use crate::range::RangeKind;
-        matches!(expr, Expr::Var(var) if matches!(self.builder.ranges[var.rt].kind, RangeKind::Computed(_)))
     }
 
     /// Returns the path itself if it has this order, or else with a sort on top. `limit` is the number of rows needed,
@@ -219,6 +215,11 @@ impl LevelPlanner<'_, '_> {
             });
         }
     }
+}
+
+fn is_computed_column(builder: &Builder<'_>, expr: &Expr) -> bool {
+    use crate::range::RangeKind;
+    matches!(expr, Expr::Var(var) if matches!(builder.ranges[var.rt].kind, RangeKind::Computed(_)))
 }
 
 /// The cost penalty of a disabled method (PostgreSQL's `disable_cost`).

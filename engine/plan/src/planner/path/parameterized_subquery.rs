@@ -5,6 +5,7 @@
 //! The subquery must not be volatile. `prep/join_pushdown.rs` lists the requirements for the conditions.
 
 use super::demand::RequestedOutput;
+use crate::builder::Builder;
 use crate::flatten::any_query_level;
 use crate::metadata::Rewrite;
 use crate::planner::conditions::clause::Clause;
@@ -66,20 +67,6 @@ impl LevelPlanner<'_, '_> {
             && !any_query_level(query, |level| {
                 !level.row_marks.is_empty() || level.rtable.iter().any(is_changing_store)
             })
-    }
-
-    pub(crate) fn save_for_parameterization(&self, query: &Query) -> Option<Box<SavedSubquery>> {
-        let may_be_driven = self.builder.is_enabled(Rewrite::ParameterizedSubqueries)
-            && !query.has_aggs
-            && self.builder.ctx.settings.enable_nestloop;
-        if may_be_driven { self.save_subquery(query) } else { None }
-    }
-
-    pub(crate) fn save_subquery(&self, query: &Query) -> Option<Box<SavedSubquery>> {
-        let is_kept = self.builder.replanned_subqueries.len() < MAX_REPLAN_NESTING;
-        is_kept.then(|| {
-            Box::new(SavedSubquery { query: query.clone(), positions: self.builder.range_positions(query) })
-        })
     }
 
     /// Adds the parameterized scans of a subquery. The join still tests its conditions.
@@ -195,17 +182,6 @@ impl LevelPlanner<'_, '_> {
         Ok((is_alike && !can_fail).then_some(planned))
     }
 
-    /// Returns whether a restriction is really a join condition that was pushed into a parameterized subquery.
-    pub(super) fn condition_source(&self, restriction: &Clause) -> ConditionSource {
-        let is_driving =
-            |around: &ReplanState| inspect::references_any_range(&restriction.expr, &around.outer_rels);
-        if self.builder.replanned_subqueries.iter().any(is_driving) {
-            ConditionSource::Join
-        } else {
-            ConditionSource::Restriction
-        }
-    }
-
     /// Checks again whether the pushed join conditions can fail, now that pull-up has replaced their columns by
     /// expressions.
     pub(super) fn check_pushed_join_conditions(&mut self) -> PgResult<()> {
@@ -224,22 +200,46 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(())
     }
+}
 
-    /// Returns how often an index search by these conditions runs because an enclosing subquery is parameterized. Later
-    /// runs find pages in the cache.
-    pub(crate) fn enclosing_loop_count<'c>(
-        &self,
-        conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone,
-    ) -> f64 {
-        let drives =
-            |outer| conditions.clone().any(|condition| inspect::references_any_range(&condition.expr, outer));
-        self.builder
-            .replanned_subqueries
-            .iter()
-            .filter(|around| drives(&around.outer_rels))
-            .map(|around| around.outer_rows)
-            .product()
+pub(crate) fn save_for_parameterization(builder: &Builder<'_>, query: &Query) -> Option<Box<SavedSubquery>> {
+    let may_be_driven = builder.is_enabled(Rewrite::ParameterizedSubqueries)
+        && !query.has_aggs
+        && builder.ctx.settings.enable_nestloop;
+    if may_be_driven { save_subquery(builder, query) } else { None }
+}
+
+pub(crate) fn save_subquery(builder: &Builder<'_>, query: &Query) -> Option<Box<SavedSubquery>> {
+    let is_kept = builder.replanned_subqueries.len() < MAX_REPLAN_NESTING;
+    is_kept
+        .then(|| Box::new(SavedSubquery { query: query.clone(), positions: builder.range_positions(query) }))
+}
+
+/// Returns whether a restriction is really a join condition that was pushed into a parameterized subquery.
+pub(super) fn condition_source(builder: &Builder<'_>, restriction: &Clause) -> ConditionSource {
+    let is_driving =
+        |around: &ReplanState| inspect::references_any_range(&restriction.expr, &around.outer_rels);
+    if builder.replanned_subqueries.iter().any(is_driving) {
+        ConditionSource::Join
+    } else {
+        ConditionSource::Restriction
     }
+}
+
+/// Returns how often an index search by these conditions runs because an enclosing subquery is parameterized. Later
+/// runs find pages in the cache.
+pub(crate) fn enclosing_loop_count<'c>(
+    builder: &Builder<'_>,
+    conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone,
+) -> f64 {
+    let drives =
+        |outer| conditions.clone().any(|condition| inspect::references_any_range(&condition.expr, outer));
+    builder
+        .replanned_subqueries
+        .iter()
+        .filter(|around| drives(&around.outer_rels))
+        .map(|around| around.outer_rows)
+        .product()
 }
 
 fn join_conditions_on_range(range: usize, joins: &[Rc<Clause>]) -> impl Iterator<Item = JoinCondition<'_>> {

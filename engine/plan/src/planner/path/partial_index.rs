@@ -1,8 +1,10 @@
 //! Uses the predicate of a partial index to simplify the conditions of its scans.
 
 use super::index_paths::map_to_range;
+use crate::builder::Builder;
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::{Clause, split_conjuncts};
+use crate::planner::conditions::implication::implies;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::IndexClause;
 use redoubt_analyze::query::{CommandType, Expr};
@@ -11,27 +13,6 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// The parts of the predicate that do not follow from the conditions of a scan.
-    pub(crate) fn unimplied_predicate_parts(
-        &self,
-        range: usize,
-        index: &IndexInfo,
-        conditions: &[IndexClause],
-    ) -> PgResult<Vec<Expr>> {
-        let Some(mut predicate) = index.predicate.as_ref().map(|predicate| map_to_range(predicate, range))
-        else {
-            return Ok(Vec::new());
-        };
-        self.builder.fold_condition(&mut predicate)?;
-        let known = Vec::from_iter(conditions.iter().map(|condition| &condition.clause.expr));
-        let (mut parts, mut beyond) = (Vec::new(), Vec::new());
-        split_conjuncts(predicate, &mut parts);
-        for part in parts {
-            beyond.extend((!self.implies(&known, &part)?).then_some(part));
-        }
-        Ok(beyond)
-    }
-
     /// Returns the restrictions that the index's predicate does not imply, or `None` if all must be tested. All must be
     /// if rows are locked or modified, because a recheck may see a row version that is not in the index.
     pub(crate) fn remaining_restrictions(
@@ -46,9 +27,11 @@ impl LevelPlanner<'_, '_> {
         if index.predicate.is_none() || index.is_bitmap_only() || may_recheck {
             return Ok(None);
         }
-        let (predicate, mut left) = (self.unimplied_predicate_parts(range, index, &[])?, Vec::new());
+        let (predicate, mut left) = (unimplied_predicate_parts(self.builder, range, index, &[])?, Vec::new());
         for clause in restrictions {
-            left.extend((!self.implies(&Vec::from_iter(&predicate), &clause.expr)?).then(|| clause.clone()));
+            left.extend(
+                (!implies(self.builder, &Vec::from_iter(&predicate), &clause.expr)?).then(|| clause.clone()),
+            );
         }
         Ok(Some(left))
     }
@@ -79,4 +62,24 @@ let mut tested = unsettled.iter().chain(conditions.iter().map(|condition| &condi
 });
         columns
     }
+}
+
+/// The parts of the predicate that do not follow from the conditions of a scan.
+pub(crate) fn unimplied_predicate_parts(
+    builder: &Builder<'_>,
+    range: usize,
+    index: &IndexInfo,
+    conditions: &[IndexClause],
+) -> PgResult<Vec<Expr>> {
+    let Some(mut predicate) = index.predicate.as_ref().map(|predicate| map_to_range(predicate, range)) else {
+        return Ok(Vec::new());
+    };
+    builder.fold_condition(&mut predicate)?;
+    let known = Vec::from_iter(conditions.iter().map(|condition| &condition.clause.expr));
+    let (mut parts, mut beyond) = (Vec::new(), Vec::new());
+    split_conjuncts(predicate, &mut parts);
+    for part in parts {
+        beyond.extend((!implies(builder, &known, &part)?).then_some(part));
+    }
+    Ok(beyond)
 }

@@ -8,6 +8,7 @@ mod grouping;
 mod join;
 
 use super::index_paths::map_to_range;
+use crate::builder::Builder;
 use crate::metadata::{MemberTable, PartitionInfo};
 use crate::partition::PartitionStrategy;
 use crate::planner::conditions::equivalence::strip_relabel;
@@ -71,7 +72,7 @@ impl LevelPlanner<'_, '_> {
         let mut parts = Vec::new();
         for at in key.info.lookup.ordered_partitions() {
             let mut member_tables = Vec::new();
-            self.for_each_leaf_partition(&key.info.partitions[*at], &mut |relid| {
+            for_each_leaf_partition(self.builder, &key.info.partitions[*at], &mut |relid| {
                 member_tables.extend(by_table.get(&relid))
             })?;
             key.part_by_partition.push((!member_tables.is_empty()).then_some(parts.len()));
@@ -114,19 +115,6 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(ItemPartitionKey { range, info, exprs, part_by_partition: Vec::new() }))
     }
 
-    fn for_each_leaf_partition(&self, table: &MemberTable, visit: &mut dyn FnMut(Oid)) -> PgResult<()> {
-        if table.relkind != 'p' {
-            visit(table.relid);
-            return Ok(());
-        }
-        let facts = self.builder.ctx.catalog.partition_info(table.relid)?;
-        facts
-            .lookup
-            .ordered_partitions()
-            .iter()
-            .try_for_each(|at| self.for_each_leaf_partition(&facts.partitions[*at], visit))
-    }
-
     fn rel_for_member_tables(&mut self, item: usize, members: &[usize]) -> PgResult<JoinRel> {
         let rows = members.iter().map(|member| self.base_rels[member].rows).sum();
         Ok(JoinRel {
@@ -134,19 +122,6 @@ impl LevelPlanner<'_, '_> {
             width: self.base_rels[&item].width,
             paths: self.inheritance_tree_paths(item, members)?,
         })
-    }
-
-    /// Whether an operator and collation test the same equality as a column of the partition key.
-    fn matches_key_equality(
-        &self,
-        key: &ItemPartitionKey,
-        column: usize,
-        operator: Oid,
-        collation: Oid,
-    ) -> PgResult<bool> {
-        let column = &key.info.key.columns[column];
-        Ok(self.builder.have_same_equality(column.collation, collation)
-            && self.builder.ctx.catalog.operator_strategy(operator, column.family)?.is_some())
     }
 
     /// Returns the Append paths over all these parts of a partitionwise relation. A Merge Append is not possible,
@@ -170,4 +145,34 @@ impl LevelPlanner<'_, '_> {
             .map(appended)
             .collect()
     }
+}
+
+fn for_each_leaf_partition(
+    builder: &Builder<'_>,
+    table: &MemberTable,
+    visit: &mut dyn FnMut(Oid),
+) -> PgResult<()> {
+    if table.relkind != 'p' {
+        visit(table.relid);
+        return Ok(());
+    }
+    let facts = builder.ctx.catalog.partition_info(table.relid)?;
+    facts
+        .lookup
+        .ordered_partitions()
+        .iter()
+        .try_for_each(|at| for_each_leaf_partition(builder, &facts.partitions[*at], visit))
+}
+
+/// Whether an operator and collation test the same equality as a column of the partition key.
+fn matches_key_equality(
+    builder: &Builder<'_>,
+    key: &ItemPartitionKey,
+    column: usize,
+    operator: Oid,
+    collation: Oid,
+) -> PgResult<bool> {
+    let column = &key.info.key.columns[column];
+    Ok(builder.have_same_equality(column.collation, collation)
+        && builder.ctx.catalog.operator_strategy(operator, column.family)?.is_some())
 }

@@ -16,6 +16,7 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::inspect::references_any_range;
 use crate::planner::level::LevelPlanner;
+use crate::planner::path::remote::estimate::remote_estimate;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
@@ -154,7 +155,7 @@ impl LevelPlanner<'_, '_> {
         }
         let base = &self.base_rels[&range];
         let settings = self.builder.ctx.settings;
-        remote.remote_estimate = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
+        remote.remote_estimate = remote_estimate(self.builder, &remote)?.unwrap_or(RemoteEstimate {
             rows: clamp_rows(base.tuples * self.clauses_selectivity(&remote.pushed_clauses)?),
             startup_cost: 0.0,
             total_cost: base.pages * settings.seq_page_cost + base.tuples * settings.cpu_tuple_cost,

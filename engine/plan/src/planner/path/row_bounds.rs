@@ -3,6 +3,7 @@
 use super::index_paths::matches_column;
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
+use crate::planner::conditions::equivalence::operator_expr;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{IndexClause, IndexClauseTest};
 use redoubt_analyze::query::{CallForm, Expr, RowCompareOp};
@@ -43,7 +44,8 @@ impl LevelPlanner<'_, '_> {
             let operator =
                 catalog.btree_operator(column.family, written, facts.left_type, facts.right_type)?;
             let (left, right) = (call.args[0].clone(), call.args[1].clone());
-            let Some(Expr::Call(wider)) = self.operator_expr(operator, left, right, call.input_collation)?
+            let Some(Expr::Call(wider)) =
+                operator_expr(self.builder, operator, left, right, call.input_collation)?
             else {
                 break;
             };

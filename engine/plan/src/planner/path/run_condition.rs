@@ -2,9 +2,9 @@
 //! false, it stays false for the rest of the partition, which therefore need not be computed (PostgreSQL's
 //! `find_window_run_conditions`).
 
+use super::windows::window_calls;
 use crate::builder::Builder;
 use crate::metadata::operator_call;
-use crate::planner::level::LevelPlanner;
 use crate::planner::prep::pushdown::target_index;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
@@ -93,36 +93,33 @@ impl RankLimit {
     }
 }
 
-impl LevelPlanner<'_, '_> {
-    /// Returns the lowest rank limit, if the level has a single window with a single partition, and no function needs
-    /// to read to the partition's end.
-    pub(crate) fn rank_limit(&self) -> Option<RankLimit> {
-        let [window] = &self.query.windows[..] else { return None };
-        let reads_all = |call: &WindowFunc| {
-            DISTRIBUTION_FUNCTIONS.contains(&call.proc_oid)
-                || !RANK_FUNCTIONS.contains(&call.proc_oid)
-                    && (window.order_by.is_empty() || window.frame.end == FrameBound::UnboundedFollowing)
-        };
-        if !window.partition_by.is_empty() || self.window_calls(0).iter().any(reads_all) {
-            return None;
-        }
-        let limits = window.run_conditions.iter().filter_map(|(target, condition)| {
-            let (Expr::WindowFunc(function), Expr::Call(call)) =
-                (&self.query.target_list[*target].expr, condition)
-            else {
-                return None;
-            };
-            let rank = call.args.iter().find_map(|arg| match arg {
-                Expr::Const { value: Datum::Int2(rank), .. } => Some(f64::from(*rank)),
-                Expr::Const { value: Datum::Int4(rank), .. } => Some(f64::from(*rank)),
-                Expr::Const { value: Datum::Int8(rank), .. } => Some(*rank as f64),
-                _ => None,
-            });
-            let limit = RankLimit { function: function.proc_oid, max_rank: rank.map(|rank| rank.max(1.0)) };
-            RANK_FUNCTIONS.contains(&function.proc_oid).then_some(limit)
-        });
-        limits.min_by_key(|limit| limit.max_rank.map_or(u64::MAX, |rank| rank as u64))
+/// Returns the lowest rank limit, if the level has a single window with a single partition, and no function needs
+/// to read to the partition's end.
+pub(crate) fn rank_limit(query: &Query) -> Option<RankLimit> {
+    let [window] = &query.windows[..] else { return None };
+    let reads_all = |call: &WindowFunc| {
+        DISTRIBUTION_FUNCTIONS.contains(&call.proc_oid)
+            || !RANK_FUNCTIONS.contains(&call.proc_oid)
+                && (window.order_by.is_empty() || window.frame.end == FrameBound::UnboundedFollowing)
+    };
+    if !window.partition_by.is_empty() || window_calls(query, 0).iter().any(reads_all) {
+        return None;
     }
+    let limits = window.run_conditions.iter().filter_map(|(target, condition)| {
+        let (Expr::WindowFunc(function), Expr::Call(call)) = (&query.target_list[*target].expr, condition)
+        else {
+            return None;
+        };
+        let rank = call.args.iter().find_map(|arg| match arg {
+            Expr::Const { value: Datum::Int2(rank), .. } => Some(f64::from(*rank)),
+            Expr::Const { value: Datum::Int4(rank), .. } => Some(f64::from(*rank)),
+            Expr::Const { value: Datum::Int8(rank), .. } => Some(*rank as f64),
+            _ => None,
+        });
+        let limit = RankLimit { function: function.proc_oid, max_rank: rank.map(|rank| rank.max(1.0)) };
+        RANK_FUNCTIONS.contains(&function.proc_oid).then_some(limit)
+    });
+    limits.min_by_key(|limit| limit.max_rank.map_or(u64::MAX, |rank| rank as u64))
 }
 
 /// Returns whether a function's value never decreases, and whether it never increases, within a partition.

@@ -1,8 +1,9 @@
 //! Plans one SELECT level, from its FROM list to its final paths.
 
 use super::base::empty_query;
-use super::run_condition::RankLimit;
+use super::run_condition::{RankLimit, rank_limit};
 use crate::builder::Builder;
+use crate::planner::estimate::cost::exprs_cost;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, Level, LevelPlanner, PlannedLevel};
 use crate::planner::path::{Path, PathKind};
@@ -95,7 +96,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         self.remote_rels.clear();
         self.partitioned_rels.clear();
         let conditions = std::mem::take(&mut self.constant_quals);
-        let cost = self.exprs_cost(&conditions)?;
+        let cost = exprs_cost(self.builder, &conditions)?;
         // If a condition is always false, no rows need to be read.
         if conditions.iter().any(inspect::is_false_or_null) {
             self.constant_quals = vec![crate::planner::prep::fold::bool_const(false)];
@@ -115,7 +116,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     /// Returns the path of a query without FROM: one row, if the conditions are true.
     fn path_without_from(&mut self) -> PgResult<Rc<Path>> {
         let conditions = std::mem::take(&mut self.constant_quals);
-        let cost = self.exprs_cost(&conditions)?;
+        let cost = exprs_cost(self.builder, &conditions)?;
         let startup_cost = cost.startup + cost.total;
         Ok(Rc::new(Path {
             kind: PathKind::Result { conditions },
@@ -137,7 +138,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             Some(Expr::Const { value: Datum::Null, .. }) => Some(None),
             Some(_) => None,
         };
-        if let Some(limit) = self.rank_limit() {
+        if let Some(limit) = rank_limit(&self.query) {
             self.tuple_fraction =
                 combine_fractions(self.tuple_fraction, limit.max_rank.unwrap_or(RankLimit::DEFAULT_FRACTION));
         }
@@ -156,19 +157,6 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         };
         if let Some(wanted) = wanted {
             self.tuple_fraction = combine_fractions(self.tuple_fraction, wanted);
-        }
-    }
-
-    /// The number of rows that a sort below the LIMIT must return, or 0 for all.
-    pub(crate) fn sort_limit(&self) -> f64 {
-        let number = |expr: &Expr| match expr {
-            Expr::Const { value: Datum::Int8(value), .. } => Some(*value as f64),
-            _ => None,
-        };
-        let Some(count) = self.query.limit_count.as_ref().and_then(number) else { return 0.0 };
-        match &self.query.limit_offset {
-            None => count,
-            Some(offset) => number(offset).map_or(0.0, |offset| count + offset),
         }
     }
 
@@ -276,6 +264,19 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         };
         visit::visit_query(&self.query, 0, &mut note);
         crate::planner::prep::pullup::for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut note));
+    }
+}
+
+/// The number of rows that a sort below the LIMIT must return, or 0 for all.
+pub(crate) fn sort_limit(query: &Query) -> f64 {
+    let number = |expr: &Expr| match expr {
+        Expr::Const { value: Datum::Int8(value), .. } => Some(*value as f64),
+        _ => None,
+    };
+    let Some(count) = query.limit_count.as_ref().and_then(number) else { return 0.0 };
+    match &query.limit_offset {
+        None => count,
+        Some(offset) => number(offset).map_or(0.0, |offset| count + offset),
     }
 }
 

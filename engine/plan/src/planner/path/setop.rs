@@ -4,6 +4,7 @@
 //! ORDER BY refer to. This follows PostgreSQL's src/backend/optimizer/prep/prepunion.c.
 
 use super::demand::RequestedOutput;
+use super::empty::drop_empty_branches;
 use super::order::DISABLE_COST;
 use crate::aggregate::AggStrategy;
 use crate::builder::Builder;
@@ -58,7 +59,7 @@ impl LevelPlanner<'_, '_> {
                     .into_iter()
                     .map(|leaf| self.set_operation_path(leaf, result))
                     .collect::<PgResult<_>>()?;
-                let appended = self.setop_append_path(children, result);
+                let appended = setop_append_path(self.builder, children, result);
                 if *all { Ok(appended) } else { self.union_distinct_path(appended, keys, result) }
             }
             SetOperation::Node { op, all, left, right, keys, .. } => {
@@ -89,7 +90,7 @@ impl LevelPlanner<'_, '_> {
         for leaf in leaves {
             branches.push(self.leaf_paths(leftmost_leaf(leaf), result, &demand)?);
         }
-        self.drop_empty_branches(&mut branches);
+        drop_empty_branches(self.builder, &mut branches);
         if branches.len() == 1 {
             return Ok(branches.remove(0));
         }
@@ -97,7 +98,7 @@ impl LevelPlanner<'_, '_> {
         {
             let children =
                 branches.iter().map(|paths| cheapest_path(paths, fraction)).collect::<PgResult<_>>()?;
-            path::add_path(&mut paths, self.setop_append_path(children, result), true);
+            path::add_path(&mut paths, setop_append_path(self.builder, children, result), true);
         }
         let order = &order[..demand.order.len()];
         let has_order = |path: &Rc<Path>| !order.is_empty() && path.order.first() == order.first();
@@ -149,23 +150,6 @@ impl LevelPlanner<'_, '_> {
         Ok(leaves)
     }
 
-    pub(crate) fn setop_append_path(&self, children: Vec<Rc<Path>>, result: usize) -> Rc<Path> {
-        let rows: f64 = children.iter().map(|child| child.rows).sum();
-        let run: f64 = children.iter().map(|child| child.total_cost).sum();
-        let settings = self.builder.ctx.settings;
-        Rc::new(Path {
-            relids: RelSet::single(result),
-            required_outer: RelSet::new(),
-            rows,
-            startup_cost: children.first().map_or(0.0, |child| child.startup_cost),
-            // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is 0.5.
-            total_cost: run + 0.5 * settings.cpu_tuple_cost * rows,
-            width: children.iter().map(|child| child.width).max().unwrap_or(0),
-            order: Vec::new(),
-            kind: PathKind::Append { children, parent_range: None, enforced_clauses: Vec::new() },
-        })
-    }
-
     /// Pairs each key with the result column that it refers to.
     fn setop_keys(&mut self, keys: &[SortGroup], result: usize) -> Vec<(SortGroup, Expr)> {
         keys.iter()
@@ -189,16 +173,6 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(order))
     }
 
-    fn are_setop_keys_hashable(&self, keys: &[(SortGroup, Expr)]) -> PgResult<bool> {
-        for (key, _) in keys {
-            let operator = self.builder.ctx.catalog.operator(key.eq_operator)?;
-            if !operator.is_some_and(|facts| facts.can_hash) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     /// Removes the duplicates of a UNION by hashing or by sorting, whichever is cheaper.
     fn union_distinct_path(
         &mut self,
@@ -208,7 +182,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Rc<Path>> {
         let keys = self.setop_keys(keys, result);
         let order = self.setop_sort_order(&keys)?;
-        let hashable = self.are_setop_keys_hashable(&keys)?;
+        let hashable = are_setop_keys_hashable(self.builder, &keys)?;
         let groups = sub.rows;
         let settings = self.builder.ctx.settings;
         let mut candidates = Vec::new();
@@ -274,7 +248,7 @@ impl LevelPlanner<'_, '_> {
         } else {
             vec![mark(left, 0), mark(right, 1)]
         };
-        let appended = self.setop_append_path(children, result);
+        let appended = setop_append_path(self.builder, children, result);
         let keys = self.setop_keys(keys, result);
         let order = self.setop_sort_order(&keys)?;
         let groups = if op == SetOp::Except { left_rows } else { left_rows.min(right_rows) };
@@ -289,7 +263,7 @@ impl LevelPlanner<'_, '_> {
                 })
             };
         let mut candidates = Vec::new();
-        if self.are_setop_keys_hashable(&keys)? && (settings.enable_hashagg || order.is_none()) {
+        if are_setop_keys_hashable(self.builder, &keys)? && (settings.enable_hashagg || order.is_none()) {
             candidates.push(node(appended.clone(), true, to_sort_items(&keys), Vec::new()));
         }
         if let Some(order) = order {
@@ -319,7 +293,7 @@ impl LevelPlanner<'_, '_> {
             None
         } else {
             let keys = self.setop_keys(&keys, tree_result);
-            if !self.are_setop_keys_hashable(&keys)? {
+            if !are_setop_keys_hashable(self.builder, &keys)? {
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "could not implement recursive UNION")
                     .detail("All column datatypes must be hashable."));
             }
@@ -348,6 +322,33 @@ impl LevelPlanner<'_, '_> {
         });
         Ok(self.finish_level(vec![path], RelSet::new()))
     }
+}
+
+pub(crate) fn setop_append_path(builder: &Builder<'_>, children: Vec<Rc<Path>>, result: usize) -> Rc<Path> {
+    let rows: f64 = children.iter().map(|child| child.rows).sum();
+    let run: f64 = children.iter().map(|child| child.total_cost).sum();
+    let settings = builder.ctx.settings;
+    Rc::new(Path {
+        relids: RelSet::single(result),
+        required_outer: RelSet::new(),
+        rows,
+        startup_cost: children.first().map_or(0.0, |child| child.startup_cost),
+        // PostgreSQL's APPEND_CPU_COST_MULTIPLIER is 0.5.
+        total_cost: run + 0.5 * settings.cpu_tuple_cost * rows,
+        width: children.iter().map(|child| child.width).max().unwrap_or(0),
+        order: Vec::new(),
+        kind: PathKind::Append { children, parent_range: None, enforced_clauses: Vec::new() },
+    })
+}
+
+fn are_setop_keys_hashable(builder: &Builder<'_>, keys: &[(SortGroup, Expr)]) -> PgResult<bool> {
+    for (key, _) in keys {
+        let operator = builder.ctx.catalog.operator(key.eq_operator)?;
+        if !operator.is_some_and(|facts| facts.can_hash) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 impl Builder<'_> {

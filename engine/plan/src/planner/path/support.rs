@@ -2,6 +2,7 @@
 //! 5)`. The index tests the implied condition, and the call remains as a filter.
 
 use super::index_paths::matches_column;
+use crate::builder::Builder;
 use crate::metadata::IndexColumn;
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::level::LevelPlanner;
@@ -38,7 +39,7 @@ impl LevelPlanner<'_, '_> {
     /// implies.
     pub(crate) fn extension_selectivity(&self, expr: &Expr) -> PgResult<Option<f64>> {
         let Some(call) = as_extension_call(expr) else { return Ok(None) };
-        let Some(estimator) = self.extension_estimator(call)? else { return Ok(None) };
+        let Some(estimator) = extension_estimator(self.builder, call)? else { return Ok(None) };
         // An estimate must not reveal the values of hidden rows.
         let is_hidden = visit::any_node(
             expr,
@@ -66,21 +67,19 @@ impl LevelPlanner<'_, '_> {
             .filter(|share| !share.is_nan())
             .map(|share| share.clamp(0.0, 1.0) * not_null))
     }
+}
 
-    fn extension_estimator(&self, call: &Call) -> PgResult<Option<SelectivityFn>> {
-        let catalog = self.builder.ctx.catalog;
-        let operator = match call.form {
-            CallForm::Operator { oid, .. } => Some(oid),
-            _ => {
-                catalog.implied_conditions(call, 0)?.first().and_then(as_binary_operator).map(|(_, oid)| oid)
-            }
-        };
-        let facts = operator.map(|oid| catalog.operator(oid)).transpose()?.flatten();
-        Ok(match facts.and_then(|facts| extension::lookup_symbol(facts.restrict_estimator.as_deref()?)) {
-            Some(ExtensionSymbol::Selectivity(estimator)) => Some(estimator),
-            _ => None,
-        })
-    }
+fn extension_estimator(builder: &Builder<'_>, call: &Call) -> PgResult<Option<SelectivityFn>> {
+    let catalog = builder.ctx.catalog;
+    let operator = match call.form {
+        CallForm::Operator { oid, .. } => Some(oid),
+        _ => catalog.implied_conditions(call, 0)?.first().and_then(as_binary_operator).map(|(_, oid)| oid),
+    };
+    let facts = operator.map(|oid| catalog.operator(oid)).transpose()?.flatten();
+    Ok(match facts.and_then(|facts| extension::lookup_symbol(facts.restrict_estimator.as_deref()?)) {
+        Some(ExtensionSymbol::Selectivity(estimator)) => Some(estimator),
+        _ => None,
+    })
 }
 
 fn as_extension_call(expr: &Expr) -> Option<&Call> {

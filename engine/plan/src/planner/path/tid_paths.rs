@@ -4,6 +4,7 @@ use super::order::DISABLE_COST;
 use crate::hints::MethodSet;
 use crate::planner::conditions::clause::{Clause, as_binary_operator};
 use crate::planner::estimate::cost;
+use crate::planner::estimate::cost::exprs_cost;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
@@ -98,8 +99,8 @@ impl LevelPlanner<'_, '_> {
         let filter = Vec::from_iter(
             clauses.iter().filter(|clause| !conditions.iter().any(|own| Rc::ptr_eq(own, clause))).cloned(),
         );
-        let quals = self.exprs_cost(filter.iter().map(|clause| &clause.expr))?;
-        let tested = self.exprs_cost(conditions.iter().map(|clause| &clause.expr))?;
+        let quals = exprs_cost(self.builder, filter.iter().map(|clause| &clause.expr))?;
+        let tested = exprs_cost(self.builder, conditions.iter().map(|clause| &clause.expr))?;
         let startup_cost = quals.startup
             + tested.startup
             + tested.total

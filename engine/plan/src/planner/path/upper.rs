@@ -4,8 +4,12 @@
 //! Expressions are evaluated in stages. The results of each stage become the columns of a computed range-table entry,
 //! which the target list refers to from then on.
 
+use super::base::function_rows;
+use super::grouping::are_groups_hashable;
+use super::select::sort_limit;
+use crate::builder::Builder;
 use crate::metadata::Rewrite;
-use crate::planner::estimate::cost::{self, clamp_rows};
+use crate::planner::estimate::cost::{self, clamp_rows, exprs_cost};
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, Path, PathKey, PathKind};
@@ -31,8 +35,8 @@ impl LevelPlanner<'_, '_> {
             paths = self.plan_window_srfs(paths)?;
             paths = self.plan_windows(paths)?;
         }
-        let sort_columns = self.sort_key_flags();
-        let srfs_first = self.expands_srfs_before_sort(&sort_columns);
+        let sort_columns = sort_key_flags(&self.query);
+        let srfs_first = expands_srfs_before_sort(&self.query, &sort_columns);
         if srfs_first {
             paths = self.plan_target_srfs(paths)?;
         }
@@ -80,31 +84,6 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    /// Returns, for each target, whether it is a key of ORDER BY or DISTINCT.
-    fn sort_key_flags(&self) -> Vec<bool> {
-        let mut wanted = vec![false; self.query.target_list.len()];
-        let distinct = match &self.query.distinct {
-            Some(Distinct::All(keys) | Distinct::On(keys)) => &keys[..],
-            None => &[],
-        };
-        for key in self.query.sort.iter().chain(distinct) {
-            wanted[key.target] = true;
-        }
-        wanted
-    }
-
-    /// Whether set-returning targets must be expanded before sorting and DISTINCT, because a key depends on them or
-    /// there is no ORDER BY to postpone them past.
-    fn expands_srfs_before_sort(&self, sort_columns: &[bool]) -> bool {
-        let targets = &self.query.target_list;
-        self.query.has_target_srfs
-            && (self.query.sort.is_empty()
-                || targets
-                    .iter()
-                    .zip(sort_columns)
-                    .any(|(entry, key)| *key && inspect::returns_set(&entry.expr)))
-    }
-
     /// Computes targets below DISTINCT and ORDER BY (`make_sort_input_target`). Keys are always computed there. Other
     /// targets are postponed if they are volatile, or if they are expensive and there is a LIMIT.
     fn compute_targets(&mut self, paths: Vec<Rc<Path>>, sort_columns: &[bool]) -> PgResult<Vec<Rc<Path>>> {
@@ -120,7 +99,7 @@ impl LevelPlanner<'_, '_> {
             }
             let postponed = inspect::returns_set(&entry.expr)
                 || properties::is_volatile(&entry.expr)
-                || limited && self.expr_cost(&entry.expr)?.total > dear;
+                || limited && self.builder.expr_cost(&entry.expr)?.total > dear;
             if sort_columns[index] || !postponed {
                 early.push(index);
             }
@@ -160,7 +139,7 @@ impl LevelPlanner<'_, '_> {
         let crate::range::RangeKind::Computed(values) = &self.builder.ranges[range].kind else {
             return Err(PgError::internal("a projection computes a computed range"));
         };
-        let cost = self.exprs_cost(values)?;
+        let cost = exprs_cost(self.builder, values)?;
         let width: i32 = values.iter().map(|value| cost::type_width(value.ty())).sum();
         let paths = paths
             .into_iter()
@@ -225,24 +204,24 @@ impl LevelPlanner<'_, '_> {
             if calls.is_empty() {
                 return Ok(paths);
             }
-            let own = self.assign_separate_srf_calls(targets, &mut calls);
+            let own = assign_separate_srf_calls(&self.query, targets, &mut calls);
             let mut rows = 1.0_f64;
             for call in &calls {
-                rows = rows.max(self.function_rows(call)?);
+                rows = rows.max(function_rows(self.builder, call)?);
             }
             // A call that does not equal itself would never be replaced, and this loop would not end.
             assert!(
                 calls.iter().all(|call| crate::equal::exprs_equal(call, call)),
                 "an expression equals itself"
             );
-            let cost = self.exprs_cost(&calls)?;
+            let cost = exprs_cost(self.builder, &calls)?;
             let range = self.new_computed_range(calls.clone())?;
             for (at, index) in own {
                 self.query.target_list[at].expr = self.builder.computed_var(range, index);
             }
             for at in 0..self.query.target_list.len() {
                 let mut expr = self.query.target_list[at].expr.clone();
-                self.replace_computed_values(&mut expr, &calls, range);
+                replace_computed_values(self.builder, &mut expr, &calls, range);
                 self.query.target_list[at].expr = expr;
             }
             let tuple = self.builder.ctx.settings.cpu_tuple_cost;
@@ -267,31 +246,6 @@ impl LevelPlanner<'_, '_> {
                 })
                 .collect();
         }
-    }
-
-    /// Gives each set-returning target a separate call, so that equal volatile calls are each evaluated. This is done
-    /// only if every such target is itself one of `calls`, and some of them are volatile. Returns those targets with
-    /// the indexes of their calls. Equal calls inside expressions are still evaluated once, which `(f()).*` relies on.
-    fn assign_separate_srf_calls(&self, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
-        let exprs = targets.iter().map(|&at| (at, &self.query.target_list[at].expr));
-        let sets = Vec::from_iter(exprs.filter(|(_, expr)| inspect::returns_set(expr)));
-        if !sets.iter().all(|(_, expr)| calls.contains(expr)) || !calls.iter().any(properties::is_volatile) {
-            return Vec::new();
-        }
-        *calls = sets.iter().map(|&(_, expr)| expr.clone()).collect();
-        sets.iter().map(|(at, _)| *at).zip(0..).collect()
-    }
-
-    /// Replaces each occurrence of one of `values` in `expr` by the corresponding column of `range`. Subqueries are
-    /// skipped, because their calls belong to them.
-    pub(crate) fn replace_computed_values(&self, expr: &mut Expr, values: &[Expr], range: usize) {
-        visit::rewrite(expr, 0, &mut |node, depth| {
-            let Some(index) = values.iter().position(|value| depth == 0 && value == node) else {
-                return depth == 0;
-            };
-            *node = self.builder.computed_var(range, index);
-            false
-        });
     }
 
     fn plan_distinct(&mut self, paths: Vec<Rc<Path>>, distinct: &Distinct) -> PgResult<Vec<Rc<Path>>> {
@@ -326,7 +280,7 @@ impl LevelPlanner<'_, '_> {
                 path::add_path(&mut result, unique, self.tuple_fraction > 0.0);
             }
         }
-        if !on && self.are_groups_hashable(&keys, &targets)? {
+        if !on && are_groups_hashable(self.builder, &keys, &targets)? {
             let path = self.hashed_distinct_path(&input, &keys, &exprs, groups)?;
             self.add_path(&mut result, path);
         }
@@ -355,7 +309,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn plan_sort(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         let (keys, targets) = (self.query.sort.clone(), self.query.target_list.clone());
         let order = self.path_keys(&keys, &targets)?.unwrap_or_default();
-        let limit = self.sort_limit();
+        let limit = sort_limit(&self.query);
         let mut result = Vec::new();
         for path in &paths {
             result.extend(self.remote_sort_path(path, &order)?);
@@ -407,6 +361,53 @@ impl LevelPlanner<'_, '_> {
             with_ties,
         }))
     }
+}
+
+/// Returns, for each target, whether it is a key of ORDER BY or DISTINCT.
+fn sort_key_flags(query: &Query) -> Vec<bool> {
+    let mut wanted = vec![false; query.target_list.len()];
+    let distinct = match &query.distinct {
+        Some(Distinct::All(keys) | Distinct::On(keys)) => &keys[..],
+        None => &[],
+    };
+    for key in query.sort.iter().chain(distinct) {
+        wanted[key.target] = true;
+    }
+    wanted
+}
+
+/// Whether set-returning targets must be expanded before sorting and DISTINCT, because a key depends on them or
+/// there is no ORDER BY to postpone them past.
+fn expands_srfs_before_sort(query: &Query, sort_columns: &[bool]) -> bool {
+    let targets = &query.target_list;
+    query.has_target_srfs
+        && (query.sort.is_empty()
+            || targets.iter().zip(sort_columns).any(|(entry, key)| *key && inspect::returns_set(&entry.expr)))
+}
+
+/// Gives each set-returning target a separate call, so that equal volatile calls are each evaluated. This is done
+/// only if every such target is itself one of `calls`, and some of them are volatile. Returns those targets with
+/// the indexes of their calls. Equal calls inside expressions are still evaluated once, which `(f()).*` relies on.
+fn assign_separate_srf_calls(query: &Query, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
+    let exprs = targets.iter().map(|&at| (at, &query.target_list[at].expr));
+    let sets = Vec::from_iter(exprs.filter(|(_, expr)| inspect::returns_set(expr)));
+    if !sets.iter().all(|(_, expr)| calls.contains(expr)) || !calls.iter().any(properties::is_volatile) {
+        return Vec::new();
+    }
+    *calls = sets.iter().map(|&(_, expr)| expr.clone()).collect();
+    sets.iter().map(|(at, _)| *at).zip(0..).collect()
+}
+
+/// Replaces each occurrence of one of `values` in `expr` by the corresponding column of `range`. Subqueries are
+/// skipped, because their calls belong to them.
+pub(crate) fn replace_computed_values(builder: &Builder<'_>, expr: &mut Expr, values: &[Expr], range: usize) {
+    visit::rewrite(expr, 0, &mut |node, depth| {
+        let Some(index) = values.iter().position(|value| depth == 0 && value == node) else {
+            return depth == 0;
+        };
+        *node = builder.computed_var(range, index);
+        false
+    });
 }
 
 /// Builds a path on top of `sub` that covers the same relations.

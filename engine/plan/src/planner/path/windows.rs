@@ -1,6 +1,10 @@
 //! Window functions: one node per window definition, over input sorted for it.
 
+use super::run_condition::rank_limit;
+use super::upper::replace_computed_values;
+use crate::builder::Builder;
 use crate::planner::estimate::cost;
+use crate::planner::estimate::cost::exprs_cost;
 use crate::planner::inspect;
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, Path, PathKind, SortItem, WindowSpec};
@@ -14,7 +18,7 @@ impl LevelPlanner<'_, '_> {
     /// Computes all window functions; afterwards the target list refers to their results.
     pub(crate) fn plan_windows(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         paths = self.compute_window_keys(paths)?;
-        let active = self.active_windows();
+        let active = active_windows(&self.query);
         for window in &active {
             paths = self.plan_window(paths, *window, &active)?;
         }
@@ -36,48 +40,6 @@ impl LevelPlanner<'_, '_> {
         self.compute_selected_targets(paths, &early)
     }
 
-    /// Windows that some function uses, in the order to compute them: those with more keys first,
-    /// so that their sorts serve windows whose keys are a prefix (`select_active_windows`).
-    fn active_windows(&self) -> Vec<usize> {
-        let mut active: Vec<usize> = Vec::new();
-        for entry in &self.query.target_list {
-            visit::visit(&entry.expr, 0, &mut |node, depth| {
-                if let Expr::WindowFunc(function) = node
-                    && depth == 0
-                    && !active.contains(&function.window)
-                {
-                    active.push(function.window);
-                }
-                depth == 0
-            });
-        }
-        active.sort_unstable();
-        let Query { sort, group_by, windows, .. } = &self.query;
-        let all_keys = sort
-            .iter()
-            .chain(group_by)
-            .chain(windows.iter().flat_map(|window| window.order_by.iter().chain(&window.partition_by)));
-        let first_use = |target| all_keys.clone().position(|key| key.target == target);
-        let keys = |window: &usize| {
-            let window = &self.query.windows[*window];
-            let all = window.partition_by.iter().chain(&window.order_by);
-            all.map(|key| (first_use(key.target), key.sort_operator, key.nulls_first)).collect::<Vec<_>>()
-        };
-        // A key list that is a prefix of another comes after it. Otherwise keys named later come first, so that ORDER
-        // BY may need no sort.
-        active.sort_by(|a, b| {
-            let (a, b) = (keys(a), keys(b));
-            for (left, right) in a.iter().zip(&b) {
-                let order = right.cmp(left);
-                if order.is_ne() {
-                    return order;
-                }
-            }
-            b.len().cmp(&a.len())
-        });
-        active
-    }
-
     fn plan_window(
         &mut self,
         paths: Vec<Rc<Path>>,
@@ -96,7 +58,7 @@ impl LevelPlanner<'_, '_> {
             )
             .detail("Window partitioning columns must be of sortable datatypes.")
         })?;
-        let calls = self.window_calls(window);
+        let calls = window_calls(&self.query, window);
         let outputs: Vec<Expr> = calls.iter().map(|call| Expr::WindowFunc(Box::new(call.clone()))).collect();
         let item = |key: &SortGroup| SortItem {
             expr: targets[key.target].expr.clone(),
@@ -114,13 +76,13 @@ impl LevelPlanner<'_, '_> {
         let range = self.new_computed_range(outputs.clone())?;
         for at in 0..self.query.target_list.len() {
             let mut expr = self.query.target_list[at].expr.clone();
-            self.replace_computed_values(&mut expr, &outputs, range);
+            replace_computed_values(self.builder, &mut expr, &outputs, range);
             self.query.target_list[at].expr = expr;
         }
         let is_top = active.last() == Some(&window);
         let below = active.iter().filter(|other| is_top && **other != window);
-        let lower_run_conditions = below.flat_map(|other| self.run_conditions(*other)).collect();
-        let run_conditions = self.run_conditions(window);
+        let lower_run_conditions = below.flat_map(|other| run_conditions(&self.query, *other)).collect();
+        let run_conditions = run_conditions(&self.query, window);
         let spec = Rc::new(WindowSpec {
             name: self.window_name(window, active),
             range,
@@ -144,14 +106,14 @@ impl LevelPlanner<'_, '_> {
                 }
                 None => continue,
             };
-            self.add_path(&mut result, self.window_path(&sorted, &spec, share)?);
+            self.add_path(&mut result, window_path(self.builder, &sorted, &spec, share)?);
         }
         Ok(result)
     }
 
     /// Returns the fraction of its input that a window with this order reads.
     fn input_fraction_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
-        let (Some(limit), Some(input)) = (self.rank_limit(), paths.first()) else { return Ok(1.0) };
+        let (Some(limit), Some(input)) = (rank_limit(&self.query), paths.first()) else { return Ok(1.0) };
         let keys = Vec::from_iter(order.iter().map(|key| key.expr.clone()));
         Ok(limit.fraction_of_rows_read(input.rows.max(1.0), self.estimate_groups(&keys, input.rows)?))
     }
@@ -165,53 +127,95 @@ impl LevelPlanner<'_, '_> {
             .filter(|made| active.iter().all(|at| name(at) != Some(made.as_str())));
         name(&window).map_or_else(|| free.nth(before).unwrap_or_default().into(), Into::into)
     }
+}
 
-    /// Returns the run conditions of an already planned window, rewritten to refer to its results.
-    fn run_conditions(&self, window: usize) -> Vec<Expr> {
-        let over_result = |(target, mut condition): (usize, Expr)| {
-            inspect::replace_vars(&mut condition, &mut |_| Some(self.query.target_list[target].expr.clone()));
-            condition
-        };
-        self.query.windows[window].run_conditions.iter().cloned().map(over_result).collect()
+/// Windows that some function uses, in the order to compute them: those with more keys first,
+/// so that their sorts serve windows whose keys are a prefix (`select_active_windows`).
+fn active_windows(query: &Query) -> Vec<usize> {
+    let mut active: Vec<usize> = Vec::new();
+    for entry in &query.target_list {
+        visit::visit(&entry.expr, 0, &mut |node, depth| {
+            if let Expr::WindowFunc(function) = node
+                && depth == 0
+                && !active.contains(&function.window)
+            {
+                active.push(function.window);
+            }
+            depth == 0
+        });
     }
+    active.sort_unstable();
+    let Query { sort, group_by, windows, .. } = query;
+    let all_keys = sort
+        .iter()
+        .chain(group_by)
+        .chain(windows.iter().flat_map(|window| window.order_by.iter().chain(&window.partition_by)));
+    let first_use = |target| all_keys.clone().position(|key| key.target == target);
+    let keys = |window: &usize| {
+        let window = &query.windows[*window];
+        let all = window.partition_by.iter().chain(&window.order_by);
+        all.map(|key| (first_use(key.target), key.sort_operator, key.nulls_first)).collect::<Vec<_>>()
+    };
+    // A key list that is a prefix of another comes after it. Otherwise keys named later come first, so that ORDER
+    // BY may need no sort.
+    active.sort_by(|a, b| {
+        let (a, b) = (keys(a), keys(b));
+        for (left, right) in a.iter().zip(&b) {
+            let order = right.cmp(left);
+            if order.is_ne() {
+                return order;
+            }
+        }
+        b.len().cmp(&a.len())
+    });
+    active
+}
 
-    /// The functions over one window, each once.
-    pub(super) fn window_calls(&self, window: usize) -> Vec<WindowFunc> {
-        let mut calls: Vec<WindowFunc> = Vec::new();
-        for entry in &self.query.target_list {
-            visit::visit(&entry.expr, 0, &mut |node, depth| {
-                if let Expr::WindowFunc(function) = node {
-                    let known = calls.iter().any(|call| {
-                        crate::equal::exprs_equal(&Expr::WindowFunc(Box::new(call.clone())), node)
-                    });
-                    if depth == 0 && function.window == window && !known {
-                        calls.push((**function).clone());
-                    }
+/// Returns the run conditions of an already planned window, rewritten to refer to its results.
+fn run_conditions(query: &Query, window: usize) -> Vec<Expr> {
+    let over_result = |(target, mut condition): (usize, Expr)| {
+        inspect::replace_vars(&mut condition, &mut |_| Some(query.target_list[target].expr.clone()));
+        condition
+    };
+    query.windows[window].run_conditions.iter().cloned().map(over_result).collect()
+}
+
+/// The functions over one window, each once.
+pub(super) fn window_calls(query: &Query, window: usize) -> Vec<WindowFunc> {
+    let mut calls: Vec<WindowFunc> = Vec::new();
+    for entry in &query.target_list {
+        visit::visit(&entry.expr, 0, &mut |node, depth| {
+            if let Expr::WindowFunc(function) = node {
+                let known = calls
+                    .iter()
+                    .any(|call| crate::equal::exprs_equal(&Expr::WindowFunc(Box::new(call.clone())), node));
+                if depth == 0 && function.window == window && !known {
+                    calls.push((**function).clone());
                 }
-                depth == 0
-            });
-        }
-        calls
+            }
+            depth == 0
+        });
     }
+    calls
+}
 
-    fn window_path(&self, sub: &Rc<Path>, spec: &Rc<WindowSpec>, share: f64) -> PgResult<Path> {
-        let settings = self.builder.ctx.settings;
-        let mut per_row = settings.cpu_operator_cost * (spec.partition.len() + spec.order.len()) as f64;
-        for call in &spec.calls {
-            let args = self.exprs_cost(call.args.iter().chain(&call.filter))?;
-            per_row += settings.cpu_operator_cost + args.total;
-        }
-        per_row += settings.cpu_tuple_cost;
-        let width: i32 = spec.calls.iter().map(|call| cost::type_width(call.ty)).sum();
-        Ok(Path {
-            relids: sub.relids.union(&RelSet::single(spec.range)),
-            required_outer: sub.required_outer.clone(),
-            rows: cost::clamp_rows(sub.rows * share).min(sub.rows),
-            startup_cost: sub.startup_cost,
-            total_cost: sub.startup_cost + (sub.total_cost - sub.startup_cost + per_row * sub.rows) * share,
-            width: sub.width + width,
-            order: sub.order.clone(),
-            kind: PathKind::Window { sub: sub.clone(), spec: spec.clone() },
-        })
+fn window_path(builder: &Builder<'_>, sub: &Rc<Path>, spec: &Rc<WindowSpec>, share: f64) -> PgResult<Path> {
+    let settings = builder.ctx.settings;
+    let mut per_row = settings.cpu_operator_cost * (spec.partition.len() + spec.order.len()) as f64;
+    for call in &spec.calls {
+        let args = exprs_cost(builder, call.args.iter().chain(&call.filter))?;
+        per_row += settings.cpu_operator_cost + args.total;
     }
+    per_row += settings.cpu_tuple_cost;
+    let width: i32 = spec.calls.iter().map(|call| cost::type_width(call.ty)).sum();
+    Ok(Path {
+        relids: sub.relids.union(&RelSet::single(spec.range)),
+        required_outer: sub.required_outer.clone(),
+        rows: cost::clamp_rows(sub.rows * share).min(sub.rows),
+        startup_cost: sub.startup_cost,
+        total_cost: sub.startup_cost + (sub.total_cost - sub.startup_cost + per_row * sub.rows) * share,
+        width: sub.width + width,
+        order: sub.order.clone(),
+        kind: PathKind::Window { sub: sub.clone(), spec: spec.clone() },
+    })
 }

@@ -5,7 +5,9 @@ use crate::builder::Builder;
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::conditions::pruning::has_parameter;
+use crate::planner::estimate::selectivity::column_statistics;
 use crate::planner::level::{BaseKind, LevelPlanner};
+use crate::planner::path::run_condition::rank_limit;
 use crate::planner::path::{self, BitmapKind, IndexClause, IndexClauseTest, Path, PathKind, order_satisfies};
 use redoubt_error::PgResult;
 use std::rc::Rc;
@@ -75,8 +77,11 @@ impl LevelPlanner<'_, '_> {
                     && matches!(condition.test, IndexClauseTest::Compare { .. })
             };
             let Some(equality) = conditions.iter().find(is_equality) else { return Ok(rows) };
-            let stats =
-                if column.attno > 0 { self.column_statistics(range, column.attno, false)? } else { None };
+            let stats = if column.attno > 0 {
+                column_statistics(self.builder, range, column.attno, false)?
+            } else {
+                None
+            };
             let most_common =
                 stats.and_then(|stats| stats.most_common_values.first().map(|(_, share)| *share));
             rows *= self.clause_selectivity(&equality.clause)?.max(most_common.unwrap_or(0.0));
@@ -88,7 +93,7 @@ impl LevelPlanner<'_, '_> {
     /// tenth of the rows.
     pub(crate) fn check_parameterized_limit(&mut self, paths: &[Rc<Path>]) {
         let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter)
-            || self.rank_limit().is_some_and(|limit| limit.max_rank.is_none());
+            || rank_limit(&self.query).is_some_and(|limit| limit.max_rank.is_none());
         self.builder.is_parameter_sensitive |=
             is_open && path::cheapest_total(paths).is_some_and(|path| path.rows > ROWS_EQUAL_TO_PLANNING);
     }

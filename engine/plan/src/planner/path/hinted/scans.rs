@@ -1,5 +1,6 @@
 //! Applies scan hints. A hint for a partitioned table or an inheritance parent applies to all its member tables.
 
+use crate::builder::Builder;
 use crate::hints::{Hint, HintKind, IndexNames, MethodSet};
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::Clause;
@@ -121,13 +122,13 @@ impl LevelPlanner<'_, '_> {
         for index in &self.base_rels[&range].indexes {
             let is_named = match wanted {
                 IndexNames::Any => true,
-                IndexNames::Exact(names) => {
-                    self.index_names(range, index)?.iter().any(|own| names.iter().any(|name| **name == **own))
-                }
+                IndexNames::Exact(names) => index_names(self.builder, range, index)?
+                    .iter()
+                    .any(|own| names.iter().any(|name| **name == **own)),
                 IndexNames::Patterns(patterns) => {
                     match propagate_transient(any_pattern_matches(
                         patterns,
-                        &self.index_names(range, index)?,
+                        &index_names(self.builder, range, index)?,
                     ))? {
                         Ok(is_match) => is_match,
                         Err(error) => {
@@ -141,29 +142,28 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(Some(found))
     }
+}
 
-    /// Returns the name of an index and, for a partition or child table, the names of the corresponding indexes of its
-    /// ancestors.
-    fn index_names(&self, range: usize, index: &IndexInfo) -> PgResult<Vec<Arc<str>>> {
-        let (catalog, mut names) = (self.builder.ctx.catalog, vec![index.name.clone()]);
-        let Some(columns) = self.builder.child_columns.get(&range) else { return Ok(names) };
-        for parent in catalog.index_parents(index.oid)? {
-            names.push(catalog.relation_name(parent)?);
-        }
-        let RangeKind::Relation { relid, .. } = self.builder.ranges[columns.parent].kind else {
-            return Ok(names);
-        };
-        for other in catalog.indexes(relid)? {
-            let own_keys =
-                index.columns.iter().map(|column| (columns.parent_attno(column.attno), column.family));
-            if own_keys.eq(other.columns.iter().map(|column| (Some(column.attno), column.family)))
-                && (index.unique, index.predicate.is_some()) == (other.unique, other.predicate.is_some())
-            {
-                names.push(other.name.clone());
-            }
-        }
-        Ok(names)
+/// Returns the name of an index and, for a partition or child table, the names of the corresponding indexes of its
+/// ancestors.
+fn index_names(builder: &Builder<'_>, range: usize, index: &IndexInfo) -> PgResult<Vec<Arc<str>>> {
+    let (catalog, mut names) = (builder.ctx.catalog, vec![index.name.clone()]);
+    let Some(columns) = builder.child_columns.get(&range) else { return Ok(names) };
+    for parent in catalog.index_parents(index.oid)? {
+        names.push(catalog.relation_name(parent)?);
     }
+    let RangeKind::Relation { relid, .. } = builder.ranges[columns.parent].kind else {
+        return Ok(names);
+    };
+    for other in catalog.indexes(relid)? {
+        let own_keys = index.columns.iter().map(|column| (columns.parent_attno(column.attno), column.family));
+        if own_keys.eq(other.columns.iter().map(|column| (Some(column.attno), column.family)))
+            && (index.unique, index.predicate.is_some()) == (other.unique, other.predicate.is_some())
+        {
+            names.push(other.name.clone());
+        }
+    }
+    Ok(names)
 }
 
 fn any_pattern_matches(patterns: &[String], names: &[Arc<str>]) -> PgResult<bool> {

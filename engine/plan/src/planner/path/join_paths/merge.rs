@@ -1,8 +1,10 @@
 //! Merge join paths: the choice of sort orders for the inputs, and their costs.
 
 use super::*;
+use crate::builder::Builder;
 use crate::planner::conditions::equivalence::key::{EQUAL_STRATEGY, LESS_STRATEGY, are_directly_comparable};
 use crate::planner::conditions::equivalence::strip_relabel;
+use crate::planner::estimate::cost::clauses_cost;
 use redoubt_functions::Oid;
 use redoubt_version::is_built_in;
 use smallvec::SmallVec;
@@ -117,7 +119,7 @@ impl LevelPlanner<'_, '_> {
         let (outer, types) =
             (if left_is_outer { left } else { right }, equality.outer_and_inner_types(left_is_outer));
         if !are_directly_comparable(types)
-            && (equality.hashable || !self.can_merge_cross_type(pair, clause, family, types)?)
+            && (equality.hashable || !can_merge_cross_type(self.builder, pair, clause, family, types)?)
         {
             return Ok(None);
         }
@@ -130,24 +132,6 @@ impl LevelPlanner<'_, '_> {
         let (descending, nulls_first) =
             wanted.map_or((false, false), |key| (key.descending, key.nulls_first));
         Ok(Some(PathKey { equivalence_class, family, descending, nulls_first }))
-    }
-
-    /// Whether keys of two different types can be merged by calling the family's operators. Operators that depend on
-    /// the time zone are not monotonic at daylight saving transitions, so only a full join, which has no alternative,
-    /// uses them.
-    fn can_merge_cross_type(
-        &self,
-        pair: &JoinPair<'_>,
-        clause: &Clause,
-        family: Oid,
-        [outer, inner]: [Oid; 2],
-    ) -> PgResult<bool> {
-        let is_immutable = clause.operator_call().is_some_and(|(call, _)| call.properties.is_immutable());
-        let operator = |strategy| self.builder.ctx.catalog.btree_operator(family, strategy, outer, inner);
-        Ok((is_immutable || pair.join_type == JoinType::Full)
-            && is_built_in(family)
-            && operator(LESS_STRATEGY)? != 0
-            && operator(EQUAL_STRATEGY)? != 0)
     }
 
     fn try_merge_join_path(
@@ -185,8 +169,8 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let sort_inner = !self.has_inner_order(pair, inner, keys);
-        let qual_cost = self.clauses_cost(rest().chain(&pair.filter))?;
-        let key_cost = self.clauses_cost(clauses())?.total;
+        let qual_cost = clauses_cost(self.builder, rest().chain(&pair.filter))?;
+        let key_cost = clauses_cost(self.builder, clauses())?.total;
         let merge = MergeJoinCostInputs {
             sort_outer,
             sort_inner,
@@ -251,6 +235,24 @@ impl LevelPlanner<'_, '_> {
         }
         path::order_satisfies(&inner.order, &order)
     }
+}
+
+/// Whether keys of two different types can be merged by calling the family's operators. Operators that depend on
+/// the time zone are not monotonic at daylight saving transitions, so only a full join, which has no alternative,
+/// uses them.
+fn can_merge_cross_type(
+    builder: &Builder<'_>,
+    pair: &JoinPair<'_>,
+    clause: &Clause,
+    family: Oid,
+    [outer, inner]: [Oid; 2],
+) -> PgResult<bool> {
+    let is_immutable = clause.operator_call().is_some_and(|(call, _)| call.properties.is_immutable());
+    let operator = |strategy| builder.ctx.catalog.btree_operator(family, strategy, outer, inner);
+    Ok((is_immutable || pair.join_type == JoinType::Full)
+        && is_built_in(family)
+        && operator(LESS_STRATEGY)? != 0
+        && operator(EQUAL_STRATEGY)? != 0)
 }
 
 /// Returns the order that the outer input needs: the merge keys, with each equivalence class only once.

@@ -2,6 +2,7 @@
 
 use super::memoize::CacheKeys;
 use super::*;
+use crate::planner::estimate::cost::clauses_cost;
 use crate::planner::prep::pullup::scalar_function_call;
 
 /// The row estimate below which a nested loop appears cheaper than a hash join.
@@ -115,7 +116,7 @@ impl LevelPlanner<'_, '_> {
         let clauses = &*side
             .remaining_clauses
             .get_or_insert_with(|| non_key_clauses(&pair.clauses, &enforced_clauses(plain)));
-        let qual_cost = self.clauses_cost(clauses.iter().chain(&pair.filter))?;
+        let qual_cost = clauses_cost(self.builder, clauses.iter().chain(&pair.filter))?;
         let inner_uses_index = clauses.is_empty()
             && !inner.required_outer.is_empty()
             && !matches!(inner.kind, PathKind::Memoize { .. });

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::path::partitionwise::matches_key_equality;
 use crate::planner::path::{AggregateSpec, PathKey};
 use redoubt_analyze::properties;
 use redoubt_analyze::query::SortGroup;
@@ -33,7 +34,13 @@ impl LevelPlanner<'_, '_> {
             for (group, expr) in group_by.iter().zip(exprs) {
                 for (column, own) in key.exprs.iter().enumerate() {
                     grouped[column] |= own == strip_relabel(expr)
-                        && self.matches_key_equality(key, column, group.eq_operator, expr.ty().collation)?;
+                        && matches_key_equality(
+                            self.builder,
+                            key,
+                            column,
+                            group.eq_operator,
+                            expr.ty().collation,
+                        )?;
                 }
             }
             if !grouped.contains(&false) {

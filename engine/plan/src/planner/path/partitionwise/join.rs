@@ -1,11 +1,13 @@
 //! Partitionwise joins. Parts whose bounds overlap, directly or through other parts, form one part of the join.
 
 use super::*;
+use crate::builder::Builder;
 use crate::join::JoinType;
 use crate::partition::PartitionColumn;
 use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::path::join_search::LegalJoin;
+use crate::planner::path::partitionwise::matches_key_equality;
 
 /// The numbers of the left and right parts that are joined with each other in a partitionwise join.
 type PartGroup = [Vec<usize>; 2];
@@ -24,7 +26,7 @@ impl LevelPlanner<'_, '_> {
         let (sides, join, joined) = ([&*left, &*right], legal.join_type(), sets[0].union(sets[1]));
         let groups = group_parts(
             sides.map(|side| side.parts.len()),
-            &self.overlapping_parts(sides, join, clauses)?,
+            &overlapping_parts(self.builder, sides, join, clauses)?,
             join,
         );
         if groups.len() < 2 {
@@ -101,60 +103,59 @@ impl LevelPlanner<'_, '_> {
         let paths = self.append_parts(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
         Ok(JoinRel { rows, width: parts[0].rel.width, paths: paths.into_iter().map(Rc::new).collect() })
     }
+}
 
-    /// Returns the pairs of a left and a right part whose rows may match. The list is empty unless the join equates two
-    /// partition keys.
-    fn overlapping_parts(
-        &self,
-        sides: [&PartitionedRel; 2],
-        join: JoinType,
-        clauses: &[Rc<Clause>],
-    ) -> PgResult<Vec<(usize, usize)>> {
-        let decides_match =
-            |clause: &&Rc<Clause>| matches!(join, JoinType::Inner | JoinType::Semi) || !clause.is_pushed_down;
-        let clauses = Vec::from_iter(clauses.iter().filter(decides_match).cloned());
-        let part = |key: &ItemPartitionKey, partition| {
-            key.part_by_partition[key.info.lookup.partition_position(partition)]
-        };
-        for left in &sides[0].keys {
-            for right in &sides[1].keys {
-                if self.are_keys_equated(left, right, &clauses)?
-                    && let Some(pairs) = left.info.lookup.overlapping_pairs(&right.info.lookup)
-                {
-                    return Ok(pairs
-                        .into_iter()
-                        .filter_map(|(a, b)| part(left, a).zip(part(right, b)))
-                        .collect());
-                }
+/// Returns the pairs of a left and a right part whose rows may match. The list is empty unless the join equates two
+/// partition keys.
+fn overlapping_parts(
+    builder: &Builder<'_>,
+    sides: [&PartitionedRel; 2],
+    join: JoinType,
+    clauses: &[Rc<Clause>],
+) -> PgResult<Vec<(usize, usize)>> {
+    let decides_match =
+        |clause: &&Rc<Clause>| matches!(join, JoinType::Inner | JoinType::Semi) || !clause.is_pushed_down;
+    let clauses = Vec::from_iter(clauses.iter().filter(decides_match).cloned());
+    let part = |key: &ItemPartitionKey, partition| {
+        key.part_by_partition[key.info.lookup.partition_position(partition)]
+    };
+    for left in &sides[0].keys {
+        for right in &sides[1].keys {
+            if are_keys_equated(builder, left, right, &clauses)?
+                && let Some(pairs) = left.info.lookup.overlapping_pairs(&right.info.lookup)
+            {
+                return Ok(pairs
+                    .into_iter()
+                    .filter_map(|(a, b)| part(left, a).zip(part(right, b)))
+                    .collect());
             }
         }
-        Ok(Vec::new())
     }
+    Ok(Vec::new())
+}
 
-    /// Whether two partition keys are compatible, and these clauses equate all their columns.
-    fn are_keys_equated(
-        &self,
-        left: &ItemPartitionKey,
-        right: &ItemPartitionKey,
-        clauses: &[Rc<Clause>],
-    ) -> PgResult<bool> {
-        let kind = |column: &PartitionColumn| (column.family, column.order().type_oid, column.collation);
-        let (one, other) = (&left.info.key, &right.info.key);
-        if one.strategy != other.strategy || !one.columns.iter().map(kind).eq(other.columns.iter().map(kind))
-        {
-            return Ok(false);
-        }
-        let mut equated = vec![false; left.exprs.len()];
-        for clause in clauses {
-            let (Some(equality), Some((a, b))) = (&clause.equality, clause.operands()) else { continue };
-            let (a, b) = (strip_relabel(a), strip_relabel(b));
-            for (column, pair) in left.exprs.iter().zip(&right.exprs).enumerate() {
-                equated[column] |= (pair == (a, b) || pair == (b, a))
-                    && self.matches_key_equality(left, column, equality.operator, clause.collation())?;
-            }
-        }
-        Ok(!equated.contains(&false))
+/// Whether two partition keys are compatible, and these clauses equate all their columns.
+fn are_keys_equated(
+    builder: &Builder<'_>,
+    left: &ItemPartitionKey,
+    right: &ItemPartitionKey,
+    clauses: &[Rc<Clause>],
+) -> PgResult<bool> {
+    let kind = |column: &PartitionColumn| (column.family, column.order().type_oid, column.collation);
+    let (one, other) = (&left.info.key, &right.info.key);
+    if one.strategy != other.strategy || !one.columns.iter().map(kind).eq(other.columns.iter().map(kind)) {
+        return Ok(false);
     }
+    let mut equated = vec![false; left.exprs.len()];
+    for clause in clauses {
+        let (Some(equality), Some((a, b))) = (&clause.equality, clause.operands()) else { continue };
+        let (a, b) = (strip_relabel(a), strip_relabel(b));
+        for (column, pair) in left.exprs.iter().zip(&right.exprs).enumerate() {
+            equated[column] |= (pair == (a, b) || pair == (b, a))
+                && matches_key_equality(builder, left, column, equality.operator, clause.collation())?;
+        }
+    }
+    Ok(!equated.contains(&false))
 }
 
 /// Groups the left and right parts of a partitionwise join, so that any two parts that may match are in the same group.

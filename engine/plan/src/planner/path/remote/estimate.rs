@@ -2,8 +2,9 @@
 
 use super::RemotePath;
 use super::deparse::{cast_suffix, if_shippable};
+use crate::builder::Builder;
 use crate::foreign::RemoteStatement;
-use crate::planner::estimate::cost::clamp_rows;
+use crate::planner::estimate::cost::{clamp_rows, exprs_cost};
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
@@ -21,7 +22,7 @@ pub(super) struct RemoteEstimate {
 impl LevelPlanner<'_, '_> {
     /// Makes the path that fetches the rows of a scan or a join, and filters them.
     pub(super) fn remote_path(&self, remote: RemotePath, width: i32) -> PgResult<Path> {
-        let filter = self.exprs_cost(remote.filter.iter().map(|clause| &clause.expr))?;
+        let filter = exprs_cost(self.builder, remote.filter.iter().map(|clause| &clause.expr))?;
         let once = remote.first_table.startup_cost + filter.startup;
         let per_row = remote.first_table.tuple_cost + self.builder.ctx.settings.cpu_tuple_cost + filter.total;
         Ok(Path {
@@ -35,35 +36,37 @@ impl LevelPlanner<'_, '_> {
             kind: PathKind::Remote(Box::new(remote)),
         })
     }
+}
 
-    /// Runs EXPLAIN for a scan or a join on the remote server, if `use_remote_estimate` is on.
-    pub(super) fn remote_estimate(&self, remote: &RemotePath) -> PgResult<Option<RemoteEstimate>> {
-        if !remote.first_table.uses_remote_estimate {
-            return Ok(None);
-        }
-        let (sql, mut texts, mut values) = (remote.sql(), Vec::new(), Vec::new());
-        let mut text = format!("EXPLAIN SELECT NULL{}", sql.fragments[0]);
-        for (expr, following) in sql.values.iter().zip(&sql.fragments[1..]) {
-            if let Expr::Const { value, ty } = expr {
-                values.push((value.clone(), ty.type_oid));
-                texts.push(std::mem::take(&mut text));
-            } else {
-                // The remote planner treats the result of a subquery as an unknown value.
-                text += &format!(
-                    "(SELECT NULL{})",
-                    if_shippable(cast_suffix(expr.ty().type_oid))?.unwrap_or_default()
-                );
-            }
-            text += following;
-        }
-        texts.push(text);
-        let statement =
-            RemoteStatement { sql_fragments: &texts, values, uses_cursor: false, is_plain_scan: false };
-        let line =
-            self.builder.ctx.catalog.query_remote_value(remote.first_table.relid, remote.user, statement)?;
-        let invalid = || PgError::new(code::PROTOCOL_VIOLATION, "the remote server's plan has no estimate");
-        parse_estimate(&line).map(Some).ok_or_else(invalid)
+/// Runs EXPLAIN for a scan or a join on the remote server, if `use_remote_estimate` is on.
+pub(super) fn remote_estimate(
+    builder: &Builder<'_>,
+    remote: &RemotePath,
+) -> PgResult<Option<RemoteEstimate>> {
+    if !remote.first_table.uses_remote_estimate {
+        return Ok(None);
     }
+    let (sql, mut texts, mut values) = (remote.sql(), Vec::new(), Vec::new());
+    let mut text = format!("EXPLAIN SELECT NULL{}", sql.fragments[0]);
+    for (expr, following) in sql.values.iter().zip(&sql.fragments[1..]) {
+        if let Expr::Const { value, ty } = expr {
+            values.push((value.clone(), ty.type_oid));
+            texts.push(std::mem::take(&mut text));
+        } else {
+            // The remote planner treats the result of a subquery as an unknown value.
+            text += &format!(
+                "(SELECT NULL{})",
+                if_shippable(cast_suffix(expr.ty().type_oid))?.unwrap_or_default()
+            );
+        }
+        text += following;
+    }
+    texts.push(text);
+    let statement =
+        RemoteStatement { sql_fragments: &texts, values, uses_cursor: false, is_plain_scan: false };
+    let line = builder.ctx.catalog.query_remote_value(remote.first_table.relid, remote.user, statement)?;
+    let invalid = || PgError::new(code::PROTOCOL_VIOLATION, "the remote server's plan has no estimate");
+    parse_estimate(&line).map(Some).ok_or_else(invalid)
 }
 
 /// Parses the costs and row count in the first line of EXPLAIN's output.

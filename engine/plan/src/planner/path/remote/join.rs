@@ -1,6 +1,7 @@
 //! Joins of tables on one remote server.
 
 use super::deparse::{NotShippable, ShipResult, if_shippable, require};
+use super::estimate::remote_estimate;
 use super::sql::Sql;
 use super::{RemoteEstimate, RemotePath};
 use crate::foreign::ForeignSource;
@@ -114,7 +115,7 @@ impl LevelPlanner<'_, '_> {
         // Foreign tables have no statistics, so an equality is assumed to follow a foreign key.
         let (left, right) = (left.remote_estimate, right.remote_estimate);
         let rows = if has_key { left.rows.max(right.rows) } else { clamp_rows(left.rows * right.rows) };
-        remote.remote_estimate = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
+        remote.remote_estimate = remote_estimate(self.builder, &remote)?.unwrap_or(RemoteEstimate {
             rows,
             startup_cost: left.startup_cost + right.startup_cost,
             total_cost: left.total_cost
