@@ -1,12 +1,16 @@
 //! Plans one SELECT level, from its FROM list to its final paths.
 
 use super::base::empty_query;
-use super::run_condition::RankLimit;
+use super::run_condition::{RankLimit, rank_limit};
 use crate::builder::Builder;
+use crate::planner::estimate::cost::exprs_cost;
 use crate::planner::inspect;
 use crate::planner::level::{JoinTree, Level, LevelPlanner, PlannedLevel};
 use crate::planner::path::{Path, PathKind};
+use crate::planner::prep::grouped_subquery::join_grouped_subqueries;
+use crate::planner::prep::join_removal::remove_useless_joins;
 use crate::planner::prep::prepare;
+use crate::planner::prep::pullup::pull_up;
 use crate::planner::prep::pushdown::is_plain_union_all;
 use crate::planner::relset::RelSet;
 use crate::range::RangeKind;
@@ -27,9 +31,6 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             local_ranges: RelSet::new(),
             from_rels: RelSet::new(),
             nullable_rels: RelSet::new(),
-            heavily_referenced_columns: Vec::new(),
-            oversized_subqueries: RelSet::new(),
-            placeholder_rels: RelSet::new(),
             special_joins: Vec::new(),
             equivalence_classes: Vec::new(),
             constant_quals: Vec::new(),
@@ -55,18 +56,24 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         crate::planner::prep::pushdown::move_having_to_where(self.builder, &mut self.query)?;
         self.copy_having_to_where();
         self.apply_limit_to_tuple_fraction();
-        let tree = self.prepare_join_tree()?;
-        let paths = self.plan_from(tree)?;
+        let (tree, placeholder_rels) = self.prepare_join_tree()?;
+        let paths = self.plan_from(tree, &placeholder_rels)?;
         let paths = self.plan_above_joins(paths)?;
-        Ok(self.finish_level(paths))
+        Ok(self.finish_level(paths, placeholder_rels))
     }
 
     /// Plans the scans and joins of FROM and WHERE.
-    pub(crate) fn plan_from(&mut self, tree: JoinTree) -> PgResult<Vec<Rc<Path>>> {
+    pub(crate) fn plan_from(&mut self, tree: JoinTree, placeholder_rels: &RelSet) -> PgResult<Vec<Rc<Path>>> {
         self.from_rels = tree.relids();
         for range in self.from_rels.iter().collect::<Vec<_>>() {
             self.add_base_rel(range)?;
             self.add_security_quals(range)?;
+        }
+        for range in placeholder_rels.iter() {
+            // The relation may have been pulled up or removed since its placeholders were made.
+            if let Some(base) = self.base_rels.get_mut(&range) {
+                base.has_presence_column = true;
+            }
         }
         let items = self.deconstruct_join_tree(tree)?;
         self.check_pushed_join_conditions()?;
@@ -89,7 +96,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         self.remote_rels.clear();
         self.partitioned_rels.clear();
         let conditions = std::mem::take(&mut self.constant_quals);
-        let cost = self.exprs_cost(&conditions)?;
+        let cost = exprs_cost(self.builder, &conditions)?;
         // If a condition is always false, no rows need to be read.
         if conditions.iter().any(inspect::is_false_or_null) {
             self.constant_quals = vec![crate::planner::prep::fold::bool_const(false)];
@@ -109,7 +116,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     /// Returns the path of a query without FROM: one row, if the conditions are true.
     fn path_without_from(&mut self) -> PgResult<Rc<Path>> {
         let conditions = std::mem::take(&mut self.constant_quals);
-        let cost = self.exprs_cost(&conditions)?;
+        let cost = exprs_cost(self.builder, &conditions)?;
         let startup_cost = cost.startup + cost.total;
         Ok(Rc::new(Path {
             kind: PathKind::Result { conditions },
@@ -131,7 +138,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             Some(Expr::Const { value: Datum::Null, .. }) => Some(None),
             Some(_) => None,
         };
-        if let Some(limit) = self.rank_limit() {
+        if let Some(limit) = rank_limit(&self.query) {
             self.tuple_fraction =
                 combine_fractions(self.tuple_fraction, limit.max_rank.unwrap_or(RankLimit::DEFAULT_FRACTION));
         }
@@ -150,19 +157,6 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         };
         if let Some(wanted) = wanted {
             self.tuple_fraction = combine_fractions(self.tuple_fraction, wanted);
-        }
-    }
-
-    /// The number of rows that a sort below the LIMIT must return, or 0 for all.
-    pub(crate) fn sort_limit(&self) -> f64 {
-        let number = |expr: &Expr| match expr {
-            Expr::Const { value: Datum::Int8(value), .. } => Some(*value as f64),
-            _ => None,
-        };
-        let Some(count) = self.query.limit_count.as_ref().and_then(number) else { return 0.0 };
-        match &self.query.limit_offset {
-            None => count,
-            Some(offset) => number(offset).map_or(0.0, |offset| count + offset),
         }
     }
 
@@ -195,7 +189,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     }
 
     /// Collects the data of the level that later steps need.
-    pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>) -> PlannedLevel {
+    pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>, placeholder_rels: RelSet) -> PlannedLevel {
         let query = std::mem::replace(&mut self.query, empty_query());
         let trees = self
             .base_rels
@@ -211,26 +205,27 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             row_marks: query.row_marks,
             from_rels: self.from_rels.clone(),
             local_ranges: self.local_ranges.clone(),
-            placeholder_rels: self.placeholder_rels.clone(),
+            placeholder_rels,
         };
         PlannedLevel { level: Rc::new(level), paths }
     }
 
-    /// Simplifies FROM and WHERE by pulling up subqueries, and by reducing or removing outer joins.
-    pub(crate) fn prepare_join_tree(&mut self) -> PgResult<JoinTree> {
+    /// Simplifies FROM and WHERE by pulling up subqueries, and by reducing or removing outer joins. Also returns the
+    /// relations that need a presence column for placeholders.
+    pub(crate) fn prepare_join_tree(&mut self) -> PgResult<(JoinTree, RelSet)> {
         let mut jointree = std::mem::take(&mut self.query.jointree);
         if let Some(condition) = &mut jointree.quals {
             self.builder.convert_large_arrays_to_joins(condition)?;
         }
         let tree = prepare::build_join_tree(jointree);
-        let mut tree = self.pull_up(tree)?;
+        let (mut tree, placeholder_rels) = pull_up(self.builder, &mut self.query, tree)?;
         if self.builder.ctx.settings.decorrelates_aggregates {
-            self.join_grouped_subqueries(&mut tree)?;
+            join_grouped_subqueries(self.builder, &mut self.query, &mut tree)?;
         }
-        self.remove_useless_joins(&mut tree)?;
+        remove_useless_joins(self.builder, &self.query, &mut tree)?;
         self.local_ranges = tree.relids();
         self.narrow_used_columns(&mut tree);
-        Ok(tree)
+        Ok((tree, placeholder_rels))
     }
 
     /// Removes the columns that only dropped subquery outputs read from the referenced columns of tables and UNION ALL
@@ -269,6 +264,19 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         };
         visit::visit_query(&self.query, 0, &mut note);
         crate::planner::prep::pullup::for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut note));
+    }
+}
+
+/// The number of rows that a sort below the LIMIT must return, or 0 for all.
+pub(crate) fn sort_limit(query: &Query) -> f64 {
+    let number = |expr: &Expr| match expr {
+        Expr::Const { value: Datum::Int8(value), .. } => Some(*value as f64),
+        _ => None,
+    };
+    let Some(count) = query.limit_count.as_ref().and_then(number) else { return 0.0 };
+    match &query.limit_offset {
+        None => count,
+        Some(offset) => number(offset).map_or(0.0, |offset| count + offset),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Joins of tables on one remote server.
 
 use super::deparse::{NotShippable, ShipResult, if_shippable, require};
+use super::estimate::remote_estimate;
 use super::sql::Sql;
 use super::{RemoteEstimate, RemotePath};
 use crate::foreign::ForeignSource;
@@ -46,7 +47,7 @@ impl LevelPlanner<'_, '_> {
         let columns = Vec::from_iter(tables.iter().flat_map(|range| self.builder.used_columns(range)));
         self.query.row_marks.is_empty()
             && self.from_rels.iter().all(|range| self.builder.modifying_command(range).is_none())
-            && !self.placeholder_rels.overlaps(tables)
+            && !tables.iter().any(|range| self.base_rels[&range].has_presence_column)
             && columns.len() <= MAX_REMOTE_COLUMNS
             && columns.iter().all(|attno| *attno > 0)
     }
@@ -114,7 +115,7 @@ impl LevelPlanner<'_, '_> {
         // Foreign tables have no statistics, so an equality is assumed to follow a foreign key.
         let (left, right) = (left.remote_estimate, right.remote_estimate);
         let rows = if has_key { left.rows.max(right.rows) } else { clamp_rows(left.rows * right.rows) };
-        remote.remote_estimate = self.remote_estimate(&remote)?.unwrap_or(RemoteEstimate {
+        remote.remote_estimate = remote_estimate(self.builder, &remote)?.unwrap_or(RemoteEstimate {
             rows,
             startup_cost: left.startup_cost + right.startup_cost,
             total_cost: left.total_cost
