@@ -61,7 +61,7 @@ const MAX_FILE_LINES: usize = 600;
 /// The maximum length of a function, except for those listed in `conformance/long_functions.txt`.
 const MAX_FUNCTION_LINES: usize = 80;
 /// The maximum number of downcasts to the session in the code. This limit may only be lowered.
-const MAX_SESSION_DOWNCASTS: usize = 93;
+const MAX_SESSION_DOWNCASTS: usize = 1;
 
 fn repo_root() -> PathBuf {
     redoubt_conformance::project_path("")

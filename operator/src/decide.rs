@@ -176,7 +176,7 @@ impl PodSlot {
 }
 
 /// Returns the decision to stop all members, as incompatible data formats require (README, rule 7). A deleted claim
-/// disappears as soon as its pod stops, so nodes are not stopped if that would lose too many copies (rule 5).
+/// disappears as soon as its pod stops, so nodes are not stopped if that would lose too many copies (README, rule 5).
 fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
     let kept = observed
         .slots_of_kind(MemberKind::Node)
@@ -207,7 +207,7 @@ fn instance_replicas(wanted: DesiredState, observed: &ObservedState) -> usize {
     }
 }
 
-/// Replaces an outdated pod that is not serving, or a lost claim (rules 2 and 5). Such pods need not wait for the
+/// Replaces an outdated pod that is not serving, or a lost claim (README, rules 2 and 5). Such pods need not wait for the
 /// rolling update, and the new template may be what fixes them.
 fn replace_non_serving_pod(wanted: DesiredState, observed: &ObservedState) -> Option<Step> {
     observed.slots.iter().find_map(|seat| {
@@ -276,7 +276,7 @@ fn switch_over(observed: &ObservedState, below: usize) -> Option<Step> {
     Some(Step::SwitchOver(member_for_pod(observed.members.as_deref()?, &next.name)?.id))
 }
 
-/// Returns the next step of a rolling update: nodes first, then readers, then the writer (rules 1 and 3).
+/// Returns the next step of a rolling update: nodes first, then readers, then the writer (README, rules 1 and 3).
 fn rolling_update_step(wanted: DesiredState, observed: &ObservedState, replicas: usize) -> Step {
     let Some(writer) = observed.writer() else { return Step::Wait("a writer".into()) };
     if observed.serving_slots(MemberKind::Node).count() < wanted.copies {

@@ -4,7 +4,6 @@
 //! range-table indexes and attribute numbers, every expression carries its type, and every cast is a node. Execution
 //! needs no name resolution.
 
-use redoubt_error::PgError;
 use redoubt_functions::{Oid, TupleDesc};
 use std::sync::Arc;
 
@@ -508,9 +507,6 @@ pub struct OnConflict {
     /// The range-table index of the `excluded` pseudo-relation.
     pub excluded_rt: Option<usize>,
 }
-
-/// The result of analyzing one statement.
-pub type AnalyzeResult = Result<Query, PgError>;
 
 impl Query {
     /// Whether the query is just `SELECT expression`, with no other clauses.

@@ -2,8 +2,7 @@
 //! program that hosts the instance supplies the parser.
 
 use crate::functions::{
-    SetFunctionTable, make_record, make_row, make_tuple_desc, project_declared_rows, rows_from_vec,
-    session_sets,
+    SrfTable, make_record, make_row, make_tuple_desc, project_declared_rows, rows_from_vec, session_srfs,
 };
 use crate::instance::Instance;
 use redoubt_error::PgResult;
@@ -82,7 +81,7 @@ pub struct ConfigurationFiles {
     pub mappings: Vec<(LineLocation, Result<[String; 3], String>)>,
 }
 
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_hba_file_rules"(&Instance): pg_hba_file_rules;
     "pg_ident_file_mappings"(&Instance): pg_ident_file_mappings;
     "show_all_file_settings"(&Instance): show_all_file_settings;

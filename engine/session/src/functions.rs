@@ -1,6 +1,6 @@
 //! Built-in functions that need the session: the current user and database, settings, type names.
 //!
-//! Like all built-ins they are registered by C symbol. An entry of [`session_functions`] or [`session_sets`] says what
+//! Like all built-ins they are registered by C symbol. An entry of [`session_functions`] or [`session_srfs`] says what
 //! its function takes besides the statement's environment.
 
 use redoubt_error::{PgError, PgResult};
@@ -74,7 +74,7 @@ macro_rules! session_functions {
 pub(crate) use session_functions;
 
 /// Like [`session_functions`], for set-returning functions.
-macro_rules! session_sets {
+macro_rules! session_srfs {
     ($($symbol:literal $((&$first:ident))?: $function:expr;)*) => {
         &[$((
             $symbol,
@@ -86,7 +86,7 @@ macro_rules! session_sets {
         )),*]
     };
 }
-pub(crate) use session_sets;
+pub(crate) use session_srfs;
 
 /// Adapts a function that takes `&Session` or `&Instance` first to the signature that a statement calls. The function
 /// is a constant, so the adapter calls it directly.
@@ -120,7 +120,7 @@ pub(crate) type FunctionWith<First, Output> =
 /// A table of related scalar functions, each with its C symbol.
 pub(crate) type FunctionTable = &'static [(&'static str, ScalarFn)];
 /// A table of related set-returning functions, each with its C symbol.
-pub(crate) type SetFunctionTable = &'static [(&'static str, SrfFn)];
+pub(crate) type SrfTable = &'static [(&'static str, SrfFn)];
 
 /// Builds the tuple descriptor of a set-returning function's rows.
 pub(crate) fn make_tuple_desc(names_and_types: &[(&str, Oid)]) -> TupleDesc {
@@ -230,41 +230,41 @@ static FUNCTION_TABLES: &[FunctionTable] = &[
     languages::HANDLERS,
 ];
 
-static SET_FUNCTION_TABLES: &[SetFunctionTable] = &[
-    acl::SET_FUNCTIONS,
-    activity::SET_FUNCTIONS,
-    aurora::SET_FUNCTIONS,
-    column_cache::SET_FUNCTIONS,
-    definitions::SET_FUNCTIONS,
-    extensions::SET_FUNCTIONS,
-    inspection::SET_FUNCTIONS,
-    io_statistics::SET_FUNCTIONS,
-    objects::SET_FUNCTIONS,
-    parameters::SET_FUNCTIONS,
-    partitions::SET_FUNCTIONS,
-    remote::SET_FUNCTIONS,
-    replication::SET_FUNCTIONS,
-    server::SET_FUNCTIONS,
-    server_files::SET_FUNCTIONS,
-    sslinfo::SET_FUNCTIONS,
-    statistics::SET_FUNCTIONS,
-    text_search::SET_FUNCTIONS,
-    type_info::SET_FUNCTIONS,
+static SET_FUNCTION_TABLES: &[SrfTable] = &[
+    acl::SET_RETURNING_FUNCTIONS,
+    activity::SET_RETURNING_FUNCTIONS,
+    aurora::SET_RETURNING_FUNCTIONS,
+    column_cache::SET_RETURNING_FUNCTIONS,
+    definitions::SET_RETURNING_FUNCTIONS,
+    extensions::SET_RETURNING_FUNCTIONS,
+    inspection::SET_RETURNING_FUNCTIONS,
+    io_statistics::SET_RETURNING_FUNCTIONS,
+    objects::SET_RETURNING_FUNCTIONS,
+    parameters::SET_RETURNING_FUNCTIONS,
+    partitions::SET_RETURNING_FUNCTIONS,
+    remote::SET_RETURNING_FUNCTIONS,
+    replication::SET_RETURNING_FUNCTIONS,
+    server::SET_RETURNING_FUNCTIONS,
+    server_files::SET_RETURNING_FUNCTIONS,
+    sslinfo::SET_RETURNING_FUNCTIONS,
+    statistics::SET_RETURNING_FUNCTIONS,
+    text_search::SET_RETURNING_FUNCTIONS,
+    type_info::SET_RETURNING_FUNCTIONS,
     languages::SET_HANDLERS,
-    crate::configuration_files::SET_FUNCTIONS,
-    crate::cursor::view::SET_FUNCTIONS,
-    crate::history::SET_FUNCTIONS,
-    crate::two_phase::SET_FUNCTIONS,
-    crate::notify::SET_FUNCTIONS,
-    crate::subscriber::SET_FUNCTIONS,
-    crate::replication::functions::SET_FUNCTIONS,
-    crate::prepared::SET_FUNCTIONS,
+    crate::configuration_files::SET_RETURNING_FUNCTIONS,
+    crate::cursor::view::SET_RETURNING_FUNCTIONS,
+    crate::history::SET_RETURNING_FUNCTIONS,
+    crate::two_phase::SET_RETURNING_FUNCTIONS,
+    crate::notify::SET_RETURNING_FUNCTIONS,
+    crate::subscriber::SET_RETURNING_FUNCTIONS,
+    crate::replication::functions::SET_RETURNING_FUNCTIONS,
+    crate::prepared::SET_RETURNING_FUNCTIONS,
 ];
 
 static FUNCTIONS_BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
     LazyLock::new(|| FUNCTION_TABLES.iter().copied().flatten().copied().collect());
 
-static SET_FUNCTIONS_BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
+static SRFS_BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
     LazyLock::new(|| SET_FUNCTION_TABLES.iter().copied().flatten().copied().collect());
 
 /// Looks up a built-in function of any crate by its C symbol.
@@ -274,7 +274,7 @@ pub(crate) fn find_function(source: &str) -> Option<ScalarFn> {
 
 /// Looks up a built-in set-returning function of any crate by its C symbol.
 pub(crate) fn find_set_function(source: &str) -> Option<SrfFn> {
-    SET_FUNCTIONS_BY_NAME.get(source).copied().or_else(|| builtin_srf(source))
+    SRFS_BY_NAME.get(source).copied().or_else(|| builtin_srf(source))
 }
 
 const SESSION_FUNCTIONS: FunctionTable = &[

@@ -11,9 +11,7 @@ pub use observation::{Observation, ObservedPlan, ObservedSession, ObservedStatem
 
 use crate::Instance;
 use crate::activity::Activity;
-use crate::functions::{
-    SetFunctionTable, make_row, make_tuple_desc, may_see_sessions, rows_from_vec, session_sets,
-};
+use crate::functions::{SrfTable, make_row, make_tuple_desc, may_see_sessions, rows_from_vec, session_srfs};
 use redoubt_error::PgResult;
 use redoubt_functions::types::{INT4, INT8, OID, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, timestamp};
@@ -30,7 +28,7 @@ use std::time::{Duration, Instant};
 const SAMPLE_INTERVAL_US: i64 = 1_000_000;
 const MAX_PLANS: usize = 256;
 
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "redoubt_session_history"(&Instance): redoubt_session_history;
     "redoubt_sampled_plan"(&Instance): sampled_plan;
 };

@@ -8,7 +8,7 @@ mod queue;
 
 pub use queue::QueuePosition;
 
-use crate::functions::{FunctionTable, SetFunctionTable, rows_from_vec, session_functions, session_sets};
+use crate::functions::{FunctionTable, SrfTable, rows_from_vec, session_functions, session_srfs};
 use crate::instance::Instance;
 use crate::session::Session;
 use parking_lot::{Mutex, MutexGuard};
@@ -352,7 +352,7 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_notification_queue_usage"(&Session): queue_usage;
 };
 
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_listening_channels"(&Instance): listening_channels;
 };
 

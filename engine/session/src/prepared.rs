@@ -1,7 +1,7 @@
 //! PREPARE, EXECUTE and DEALLOCATE. They share their prepared statements with the extended protocol.
 
 use crate::extended::PreparedStatement;
-use crate::functions::{SetFunctionTable, make_row, make_tuple_desc, project_declared_rows, session_sets};
+use crate::functions::{SrfTable, make_row, make_tuple_desc, project_declared_rows, session_srfs};
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
 use redoubt_analyze::{
@@ -378,7 +378,7 @@ impl PreparedStatement {
     }
 }
 
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_prepared_statement"(&Session): prepared_statements;
 };
 

@@ -9,8 +9,8 @@ mod worker;
 
 use crate::cluster::in_recovery;
 use crate::functions::{
-    FunctionTable, SetFunctionTable, make_record, project_declared_row, project_declared_rows, rows_from_vec,
-    session_functions, session_sets,
+    FunctionTable, SrfTable, make_record, project_declared_row, project_declared_rows, rows_from_vec,
+    session_functions, session_srfs,
 };
 use crate::instance::Instance;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -36,7 +36,7 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "redoubt_mark_table_copied": mark_table_copied;
 };
 
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_stat_get_subscription"(&Instance): pg_stat_get_subscription;
     "pg_show_replication_origin_status": origin_status_rows;
     "redoubt_subscription_errors"(&Instance): last_errors;

@@ -1,6 +1,6 @@
 //! PREPARE TRANSACTION, COMMIT PREPARED, ROLLBACK PREPARED and `pg_prepared_xacts`.
 
-use crate::functions::{SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_sets};
+use crate::functions::{SrfTable, make_row, make_tuple_desc, rows_from_vec, session_srfs};
 use crate::session::Session;
 use redoubt_buffer::UsageCounter;
 use redoubt_error::{PgError, PgResult, code};
@@ -11,7 +11,7 @@ use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::PreparedInfo;
 
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_prepared_xact": prepared_transactions;
 };
 

@@ -67,7 +67,7 @@ pub(crate) struct SerializableTxn {
     predicate_locks: Mutex<PredicateLockSet>,
     /// The ID of the last transaction whose change this one encountered but could not see in its snapshot. It is cached
     /// to avoid recording the same conflict again, since adjacent rows usually have the same writer.
-    last_unseen_writer: AtomicU64,
+    last_invisible_writer_xid: AtomicU64,
     has_written: AtomicBool,
     /// Whether another transaction has marked this one to be aborted.
     is_doomed: AtomicBool,
@@ -94,7 +94,7 @@ impl SerializableTxn {
             snapshot_lsn,
             options,
             predicate_locks: Mutex::default(),
-            last_unseen_writer: 0.into(),
+            last_invisible_writer_xid: 0.into(),
             has_written: false.into(),
             is_doomed: false.into(),
             is_released: false.into(),
@@ -201,7 +201,7 @@ impl SerializableReader<'_> {
         txn.check_not_doomed("conflict out checking")?;
         let xid = if is_visible { header.xmax } else { header.xmin };
         if xid < snapshot.xmin()
-            || xid.get() == txn.last_unseen_writer.load(Ordering::Relaxed)
+            || xid.get() == txn.last_invisible_writer_xid.load(Ordering::Relaxed)
             || matches!(
                 snapshot.xid_visibility(xid),
                 Ok(XidVisibility::Committed | XidVisibility::CurrentTransaction)
@@ -219,7 +219,7 @@ impl SerializableReader<'_> {
                 }
             })?;
         }
-        txn.last_unseen_writer.store(xid.get(), Ordering::Relaxed);
+        txn.last_invisible_writer_xid.store(xid.get(), Ordering::Relaxed);
         Ok(())
     }
 }

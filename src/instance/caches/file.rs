@@ -228,7 +228,7 @@ impl IndexSaver {
             return Ok(());
         }
         if let Some(volume) = volume.filter(|_| !self.is_token_stored) {
-            store_token(&volume.follow_log(0, || ()), self.token).map_err(io::Error::other)?;
+            save_file_cache_token(&volume.follow_log(0, || ()), self.token).map_err(io::Error::other)?;
             self.is_token_stored = true;
         }
         let (lsn, pages) = self.pool.checkpoint_file_cache();
@@ -269,7 +269,7 @@ impl IndexSaver {
     }
 }
 
-fn store_token(log: &LogFollower, token: u64) -> Result<u64, redoubt_client::MetadataError> {
+fn save_file_cache_token(log: &LogFollower, token: u64) -> Result<u64, redoubt_client::MetadataError> {
     let revision = log.metadata().read(TOKEN_KEY)?.map(|stored| stored.revision);
     log.metadata().compare_and_set(TOKEN_KEY, revision, token.to_string().as_bytes())
 }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use redoubt_client::{DrainOptions, MessageReceiver, Transport};
 use redoubt_node::{BatchSource, Outbound, Placement, ShardHandle};
 use redoubt_page::Lsn;
-use redoubt_protocol::{Message, NodeId, Origin, SendPacing};
+use redoubt_protocol::{Message, NodeId, SendPacing, SenderId};
 
 use crate::shards::Shards;
 
 /// The sender handle that identifies the only writer of an embedded cluster to the shards.
-pub(crate) const WRITER_SENDER: Origin = Origin::new(1);
+pub(crate) const WRITER_SENDER: SenderId = SenderId::new(1);
 
 /// Delivers a writer's messages to the shards, each of which holds a part of every node.
 pub(crate) struct ShardTransport {
@@ -68,7 +68,7 @@ pub(crate) struct VolumeOutbound {
 }
 
 impl Outbound for VolumeOutbound {
-    fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
+    fn deliver(&self, to: SenderId, messages: &mut Vec<Message>) {
         assert_eq!(to, WRITER_SENDER, "an embedded cluster has one writer");
         self.receiver.deliver(messages);
     }

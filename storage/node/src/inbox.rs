@@ -13,7 +13,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use redoubt_page::{Lsn, PgId};
-use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, Origin, PageTransferProgress, SegmentId, Status};
+use redoubt_protocol::{
+    CATCH_UP_TICK_MS, Message, NodeId, PageTransferProgress, SegmentId, SenderId, Status,
+};
 
 use crate::page_work::PageJobPool;
 use crate::signal::register_waker;
@@ -49,7 +51,7 @@ pub trait BatchSource: Send + Sync {
 pub trait Outbound {
     /// Delivers messages to one connection, in order, and leaves the vector empty. Called on the shard's thread; must
     /// not block.
-    fn deliver(&self, to: Origin, messages: &mut Vec<Message>);
+    fn deliver(&self, to: SenderId, messages: &mut Vec<Message>);
 
     /// Whether nodes in other shards are reachable over a network. If not, the shard never gossips.
     fn has_remote_peers(&self) -> bool {
@@ -58,12 +60,12 @@ pub trait Outbound {
 
     /// Returns the connection on which to request missing records from a node in another shard, or `None` if there is
     /// currently no connection to it.
-    fn peer_connection(&self, _node: NodeId, _pg: PgId) -> Option<Origin> {
+    fn peer_connection(&self, _node: NodeId, _pg: PgId) -> Option<SenderId> {
         None
     }
 
     /// Whether the receiver supports [`redoubt_protocol::PageParts`]. Releases up to 0.4.0 do not.
-    fn supports_page_parts(&self, _to: Origin) -> bool {
+    fn supports_page_parts(&self, _to: SenderId) -> bool {
         true
     }
 
@@ -186,12 +188,12 @@ impl std::iter::Sum for ShardCounters {
 
 #[derive(Default)]
 struct Inbox {
-    write_messages: VecDeque<(Origin, Message)>,
-    reads: VecDeque<(Origin, Message)>,
-    batch_sources: Vec<(Origin, Arc<dyn BatchSource>)>,
-    ready_senders: Vec<Origin>,
+    write_messages: VecDeque<(SenderId, Message)>,
+    reads: VecDeque<(SenderId, Message)>,
+    batch_sources: Vec<(SenderId, Arc<dyn BatchSource>)>,
+    ready_senders: Vec<SenderId>,
     /// Senders whose records were not fetched because the log had no space for them.
-    senders_awaiting_space: Vec<Origin>,
+    senders_awaiting_space: Vec<SenderId>,
     /// Whether the write loop must run, even if there are no messages.
     is_poll_due: bool,
     idle: IdleDetector,
@@ -235,7 +237,7 @@ impl IdleDetector {
 /// The result of waiting for read requests.
 pub(crate) enum ReadWork {
     /// Messages to handle, in order.
-    Messages(Vec<(Origin, Message)>),
+    Messages(Vec<(SenderId, Message)>),
     /// The shard has been closed.
     Closed,
 }
@@ -245,8 +247,8 @@ pub(crate) enum ReadWork {
 pub(crate) struct WriteMessages {
     pub(crate) messages: Vec<Message>,
     /// The sender of each message.
-    pub(crate) senders: Vec<Origin>,
-    sources_to_fetch: Vec<(Origin, Arc<dyn BatchSource>)>,
+    pub(crate) senders: Vec<SenderId>,
+    sources_to_fetch: Vec<(SenderId, Arc<dyn BatchSource>)>,
 }
 
 impl ShardHandle {
@@ -295,7 +297,7 @@ impl ShardHandle {
     }
 
     /// Sends a message to the shard. After `close`, it is not processed.
-    pub fn send(&self, from: Origin, message: Message) {
+    pub fn send(&self, from: SenderId, message: Message) {
         if matches!(message, Message::ReadPage(read) if read.read_point != Lsn::MAX)
             || matches!(message, Message::ReadRange(_))
         {
@@ -309,7 +311,7 @@ impl ShardHandle {
     }
 
     /// Sends page reads to the shard, which is woken once for all of them.
-    pub fn send_reads(&self, from: Origin, reads: impl Iterator<Item = Message>) {
+    pub fn send_reads(&self, from: SenderId, reads: impl Iterator<Item = Message>) {
         let mut inbox = self.inbox();
         inbox.reads.extend(reads.map(|read| (from, read)));
         let waiter = inbox.read_loop_waker.take();
@@ -318,19 +320,19 @@ impl ShardHandle {
     }
 
     /// Registers the source from which a sender's batches are fetched.
-    pub fn set_batch_source(&self, from: Origin, source: Arc<dyn BatchSource>) {
+    pub fn set_batch_source(&self, from: SenderId, source: Arc<dyn BatchSource>) {
         let mut inbox = self.inbox();
         inbox.batch_sources.retain(|(origin, _)| *origin != from);
         inbox.batch_sources.push((from, source));
     }
 
     /// Returns the senders that have registered a batch source.
-    pub(crate) fn connected_senders(&self) -> Vec<Origin> {
+    pub(crate) fn connected_senders(&self) -> Vec<SenderId> {
         self.inbox().batch_sources.iter().map(|(origin, _)| *origin).collect()
     }
 
     /// Removes a sender that will send nothing more. Its batches that have not been fetched are dropped.
-    pub fn remove_sender(&self, from: Origin) {
+    pub fn remove_sender(&self, from: SenderId) {
         let mut inbox = self.inbox();
         inbox.batch_sources.retain(|(origin, _)| *origin != from);
         inbox.ready_senders.retain(|origin| *origin != from);
@@ -402,7 +404,7 @@ impl ShardHandle {
     }
 
     /// Notifies the shard that a sender has batches to fetch. Repeated calls before the fetch have no further effect.
-    pub fn notify_batches_ready(&self, from: Origin) {
+    pub fn notify_batches_ready(&self, from: SenderId) {
         let mut inbox = self.inbox();
         if !inbox.ready_senders.contains(&from) {
             inbox.ready_senders.push(from);

@@ -49,7 +49,7 @@ use futures_util::future::{Either, select};
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{PgId, VolumeEpoch};
-use redoubt_protocol::{CatchUp, NodeId, Origin, SegmentCore, SegmentId, TruncationHistory};
+use redoubt_protocol::{CatchUp, NodeId, SegmentCore, SegmentId, SenderId, TruncationHistory};
 
 use crate::error::ShardError;
 use crate::inbox::{Outbound, ShardCounters, ShardHandle};
@@ -124,7 +124,7 @@ impl ShardOptions {
 const RESERVED_CHUNKS: usize = 2;
 
 /// The sender and destination address for messages between nodes of the same shard.
-const LOCAL_PEERS_ADDRESS: Origin = Origin::new(u64::MAX);
+const LOCAL_PEERS_ADDRESS: SenderId = SenderId::new(u64::MAX);
 
 /// One storage node of a shard.
 struct Node<S: Storage> {

@@ -1,4 +1,4 @@
-//! Retry timing for requests with large responses (rule 30). Every retry gets a response too, so on a slow link a fixed
+//! Retry timing for requests with large responses (README, rule 30). Every retry gets a response too, so on a slow link a fixed
 //! interval would fill the link with duplicates.
 
 /// The maximum retry interval.

@@ -13,7 +13,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PgId};
 
-use crate::ids::{ControlToken, NodeId, Origin, SegmentId};
+use crate::ids::{ControlToken, NodeId, SegmentId, SenderId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::{Address, GapRequest, ImageRequest, Images, Message};
 use crate::segment::SegmentCore;
@@ -34,9 +34,9 @@ const RETRY_MS: u64 = 2_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
     /// The node is in the same shard, so the message needs no network.
-    Local(Origin),
+    Local(SenderId),
     /// The node is reached over this network connection.
-    Remote(Origin),
+    Remote(SenderId),
 }
 
 /// Gives access to a shard's segments and connections.
@@ -73,7 +73,7 @@ pub enum CatchUpEvent {
     /// A segment has accepted a peer's request for page images, and has output `ServeImages`.
     PagesRequested {
         /// The driver's handle for the peer that requested the pages.
-        to: Origin,
+        to: SenderId,
         /// The response to send, without its pages.
         request: Images,
     },
@@ -90,14 +90,14 @@ pub enum CatchUpEvent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CatchUpAction {
     /// Send a message.
-    Send(Origin, Message),
+    Send(SenderId, Message),
     /// Pass this request for missing records to a segment of the same shard.
     RequestFromLocalPeer(GapRequest),
     /// Read the requested pages and send them, then prefetch the pages for the next message. Report `PagesSent` and
     /// `ServingEnded`.
     ServePages {
         /// The driver's handle for the peer that requested the pages.
-        to: Origin,
+        to: SenderId,
         /// The response to send, without its pages.
         request: Images,
     },

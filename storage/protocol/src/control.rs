@@ -81,7 +81,7 @@ impl ControlState {
     }
 
     /// Whether a truncation history supersedes the stored one: it was written by a later writer, or by the same writer
-    /// with a later history epoch (rule 6).
+    /// with a later history epoch (README, rule 6).
     pub fn is_superseded_by(&self, history: &TruncationHistory, writer: VolumeEpoch) -> bool {
         (writer, history.epoch()) > (self.history_writer_epoch, self.history.epoch())
     }

@@ -1,7 +1,7 @@
 //! Adds a protection group: reserve segment IDs, create the segments, activate them, have group 0 confirm the writer's
 //! epoch, store the membership, and increment the group count.
 //!
-//! After the confirmation, every later recovery finds the group, whatever the metadata store contains (rule 26). After
+//! After the confirmation, every later recovery finds the group, whatever the metadata store contains (README, rule 26). After
 //! a write with an unknown outcome, the state machine reads the store again. Such a write may also take effect later,
 //! so the driver keeps the state machine until it has finished.
 

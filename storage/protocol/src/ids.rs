@@ -56,7 +56,7 @@ number!(
 number!(
     /// The driver's handle for the sender of a message, such as a connection number. The state machines only store it
     /// and return it with the response.
-    Origin, u64, "origin "
+    SenderId, u64, "sender "
 );
 number!(
     /// Identifies one request to persist records. A segment's tokens are consecutive, and completing one completes all

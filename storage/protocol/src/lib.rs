@@ -63,7 +63,7 @@ pub use election::{
 pub use geometry::{CopyCount, Member, Membership, QuorumPair, VolumeGeometry};
 pub use growth::{AddGroupCore, AddGroupError, AddGroupStep, VolumeCounters};
 pub use history::{HistoryError, MAX_TRUNCATED_RANGES, TruncatedRange, TruncationHistory};
-pub use ids::{ControlToken, NodeId, Origin, PersistToken, RequestId, SegmentId, VolumeId, Zone};
+pub use ids::{ControlToken, NodeId, PersistToken, RequestId, SegmentId, SenderId, VolumeId, Zone};
 pub use injected_bugs::InjectedBug;
 pub use lease::{LeaseRenewal, ReadLease, Takeover, heartbeat_interval_ms, usable_lease_ms};
 pub use membership::{

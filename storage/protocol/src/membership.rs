@@ -127,7 +127,7 @@ pub struct MembershipCore {
     epoch: VolumeEpoch,
     new_segment: NewSegmentParams,
     timeout_ms: u64,
-    /// The timeout for creating a segment. It doubles when a segment is created after it had timed out (rule 30).
+    /// The timeout for creating a segment. It doubles when a segment is created after it had timed out (README, rule 30).
     creation_timeout_ms: u64,
     /// For each node, the last segment whose creation timed out.
     timed_out_creations: BTreeMap<NodeId, SegmentId>,

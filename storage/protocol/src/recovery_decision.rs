@@ -72,7 +72,7 @@ pub enum DecisionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequiredSealQuorum {
     WriteQuorum,
-    /// A read quorum, which is enough to serve page reads before the recovery is complete (rule 28).
+    /// A read quorum, which is enough to serve page reads before the recovery is complete (README, rule 28).
     ReadQuorum,
 }
 
@@ -197,7 +197,7 @@ fn check_group(
 /// and takes the history with the lowest of those epochs.
 ///
 /// A newer history was written by a recovery that never completed, because completion needs a write quorum of every
-/// group. Its range must be ignored, or it would truncate records acknowledged to a later writer (rule 10).
+/// group. Its range must be ignored, or it would truncate records acknowledged to a later writer (README, rule 10).
 fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: BugInjection) -> Arc<TruncationHistory> {
     let highest = |g: &GroupReports| voting_reports(g, bugs).map(|r| r.history.epoch()).max();
     // Ignore an empty last group, because writers may have opened the volume without it.
@@ -237,7 +237,7 @@ fn merged_history<'a>(
 
 /// Chooses the report that represents a group (step 3): the one with the **highest** SCL. Every acknowledged record is
 /// on a write quorum, which intersects the reporting segments, so the highest SCL covers them all. A lower one would
-/// lose acknowledged commits (rule 9).
+/// lose acknowledged commits (README, rule 9).
 fn best_report<'a>(
     pg: PgId,
     group: &'a GroupReports,

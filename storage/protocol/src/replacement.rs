@@ -29,7 +29,7 @@ pub struct NewSegmentParams {
 /// The state of a replacement, and what the driver must do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplacementState {
-    /// Send this to the joining segment's node until it responds, then call `on_created` (rule 13).
+    /// Send this to the joining segment's node until it responds, then call `on_created` (README, rule 13).
     Create(Box<CreateSegment>),
     /// Replace the previous membership in the metadata store with this one, by compare-and-set, then call
     /// `on_published` or `on_superseded`. The store shows whether this was already done before a crash.
@@ -235,7 +235,7 @@ impl ReplacementCore {
             && self.target_membership.member(self.joining_segment).is_some()
     }
 
-    /// Whether the joining segment has everything that was durable when it joined (rule 8).
+    /// Whether the joining segment has everything that was durable when it joined (README, rule 8).
     fn is_complete(&self, writer: &WriterCore) -> bool {
         self.target_membership
             .member(self.joining_segment)

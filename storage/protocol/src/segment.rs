@@ -13,7 +13,7 @@ use redoubt_page::{Lsn, VolumeEpoch};
 use crate::batch::RecordBatch;
 use crate::catch_up::receiver::TransferReceiver;
 use crate::control::ControlState;
-use crate::ids::{ControlToken, Origin, PersistToken, RequestId};
+use crate::ids::{ControlToken, PersistToken, RequestId, SenderId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::links::RecordLinks;
 use crate::message::*;
@@ -34,7 +34,7 @@ struct UnflushedWrite {
     /// The LSN of the first record, or zero if the request only persists the VDL and read floor.
     first: Lsn,
     positions: LogPositions,
-    from: Origin,
+    from: SenderId,
 }
 
 /// A control state that the driver has not yet reported durable, and the request that is waiting for it.
@@ -42,7 +42,7 @@ struct UnflushedWrite {
 struct UnflushedControl {
     token: ControlToken,
     control: ControlState,
-    reply: Option<(Origin, RequestId, ControlReply)>,
+    reply: Option<(SenderId, RequestId, ControlReply)>,
     /// A seal report that was taken before the new epoch became durable. Only used by an injected bug.
     early_report: Option<SealReport>,
 }
@@ -78,7 +78,7 @@ pub struct SegmentCore {
     coalesced_lsn: Lsn,
     gc_lsn: Lsn,
     /// The driver's handle for the sender of the last append. Changes of SCL are reported to it unsolicited.
-    writer_connection: Option<Origin>,
+    writer_connection: Option<SenderId>,
     /// The incoming page transfer, if any.
     transfer_receiver: TransferReceiver,
     tail_state: tail::TailState,
@@ -177,7 +177,7 @@ impl SegmentCore {
 
     /// Handles a message addressed to this segment. Responses are ignored, and so are range reads, which go to
     /// `check_range_read`.
-    pub fn on_message(&mut self, from: Origin, message: Message) {
+    pub fn on_message(&mut self, from: SenderId, message: Message) {
         // A restart may have recovered the missing records, and in an idle group nothing else would trigger the join.
         self.join_if_caught_up();
         self.track_recovery_sender(from, &message);
@@ -211,7 +211,7 @@ impl SegmentCore {
     }
 
     /// Handles records from the writer (SIGMOD 2017, figure 4, steps 1 and 2).
-    pub fn on_append(&mut self, from: Origin, append: Append) {
+    pub fn on_append(&mut self, from: SenderId, append: Append) {
         self.join_if_caught_up();
         if let Err(reason) = self.check_append(&append) {
             return self.reject(from, RequestId::new(0), reason);
@@ -244,7 +244,7 @@ impl SegmentCore {
     }
 
     /// Handles missing records sent by a recovery or a peer.
-    pub fn on_gap_fill(&mut self, from: Origin, fill: GapFill) {
+    pub fn on_gap_fill(&mut self, from: SenderId, fill: GapFill) {
         let admitted = self.check_gap_fill_epochs(fill.epochs, fill.source);
         match admitted {
             _ if fill.source == FillSource::Peer && self.bugs.has(InjectedBug::StaleGossipAccepted) => {
@@ -262,7 +262,7 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// Checks the epochs of an append, a gossip request or a read (rules 3 and 5). They must equal the segment's
+    /// Checks the epochs of an append, a gossip request or a read (README, rules 3 and 5). They must equal the segment's
     /// durable epochs, the segment must have that volume epoch's truncation history, and no newer epoch may be waiting
     /// to be flushed.
     #[inline]
@@ -287,7 +287,7 @@ impl SegmentCore {
     ///
     /// The batch may span a truncated LSN range, because the records on either side are adjacent in the group's chain.
     /// It is split there, since a stored extent is cut off at the first truncated LSN.
-    fn accept_gap_fill(&mut self, from: Origin, batch: &RecordBatch) {
+    fn accept_gap_fill(&mut self, from: SenderId, batch: &RecordBatch) {
         let history = Arc::clone(&self.durable_control.history);
         if !history.truncates_any(batch.summary().first(), batch.summary().last()) {
             return self.accept_batch(from, batch.clone());
@@ -313,7 +313,7 @@ impl SegmentCore {
     }
 
     /// Checks the epoch of records that a recovery copies to this segment. The epoch must be durable here, but its
-    /// truncation history need not be written yet (rule 5).
+    /// truncation history need not be written yet (README, rule 5).
     fn check_recovery_epoch(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
         self.check_health()?;
         let current = self.newest_control.volume_epoch;
@@ -348,7 +348,7 @@ impl SegmentCore {
 
     /// Adds the new records of a batch to the segment's record chain, and outputs a request to persist them.
     #[inline(always)]
-    fn accept_batch(&mut self, from: Origin, batch: RecordBatch) {
+    fn accept_batch(&mut self, from: SenderId, batch: RecordBatch) {
         if self.is_out_of_space {
             return self.reject(from, RequestId::new(0), RejectReason::OutOfSpace);
         }
@@ -362,7 +362,7 @@ impl SegmentCore {
     }
 
     #[cold]
-    fn accept_missing_parts(&mut self, from: Origin, batch: &RecordBatch) {
+    fn accept_missing_parts(&mut self, from: SenderId, batch: &RecordBatch) {
         let mut parts = Vec::new();
         if self.links.collect_new_parts(batch, &mut parts).is_err() {
             self.reject(from, RequestId::new(0), RejectReason::BadRecords);
@@ -379,7 +379,7 @@ impl SegmentCore {
     }
 
     /// Starts rejecting epochs older than `epoch`. Records that are still being flushed will not be acknowledged, so
-    /// they are discarded now. A recovery may then send the same records again under its own epoch (rule 2).
+    /// they are discarded now. A recovery may then send the same records again under its own epoch (README, rule 2).
     fn promise_epoch(&mut self, epoch: VolumeEpoch) {
         if epoch == self.newest_control.volume_epoch {
             return;
@@ -450,12 +450,6 @@ impl SegmentCore {
         if self.is_tail() {
             self.transfer_receiver.on_trimmed(self.coalesced_lsn);
         }
-        self.check_order();
-    }
-
-    /// Reports that page versions below `upto` have been garbage-collected. It is never above the coalesced LSN.
-    pub fn on_garbage_collected(&mut self, upto: Lsn) {
-        self.gc_lsn = self.gc_lsn.max(upto);
         self.check_order();
     }
 }

@@ -6,7 +6,7 @@
 //! unresponsive nodes cannot form one.
 //!
 //! There may have been several attempts to add a group. An attempt that a writer may use is *activated* on a write
-//! quorum, meaning that its segments have a history (rule 26). No other attempt has a later history.
+//! quorum, meaning that its segments have a history (README, rule 26). No other attempt has a later history.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -354,7 +354,7 @@ impl LayoutSurveyCore {
     }
 
     /// Whether a group could be in use although no responding node has a segment of it. When a group is added, it needs
-    /// either a write quorum on nodes that store other groups, or all its segments (rule 26). This checks whether the
+    /// either a write quorum on nodes that store other groups, or all its segments (README, rule 26). This checks whether the
     /// unresponsive nodes alone could have met that.
     fn could_be_on_pending_nodes(&self, pg: usize, has_changed: bool) -> bool {
         let could_hold =

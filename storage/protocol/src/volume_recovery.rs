@@ -355,7 +355,7 @@ impl RecoveryCore {
     fn send_copies(&mut self) {
         let Some(decision) = self.decision.clone() else { return };
         let base = decision.base_history.epoch();
-        // The new segments of a repair receive nothing until sealing is complete (rule 20).
+        // The new segments of a repair receive nothing until sealing is complete (README, rule 20).
         let may_get = |g: &GroupProgress, segment| {
             g.reports.reports.iter().any(|r| r.from.segment == segment && (r.has_joined || self.is_sealed))
         };

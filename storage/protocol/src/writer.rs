@@ -41,7 +41,7 @@ const BATCH_TARGET_BYTES: usize = 512 * 1024;
 /// it further would gain nothing.
 const IMMEDIATE_SEND_BYTES: usize = 64 * 1024;
 
-/// Selects how many batches a driver sends at a time, and to which segments (rule 17). This affects when records are
+/// Selects how many batches a driver sends at a time, and to which segments (README, rule 17). This affects when records are
 /// sent, but never when they count as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendPacing {
@@ -413,7 +413,7 @@ impl WriterCore {
             return WriterEvent::Nothing;
         };
         if self.history.is_truncated(scl) {
-            // This is a late response to the recovery, from before the segment had its history (rule 12).
+            // This is a late response to the recovery, from before the segment had its history (README, rule 12).
             return WriterEvent::Nothing;
         }
         if scl > group.last_lsn() {
@@ -453,7 +453,7 @@ impl WriterCore {
             return WriterEvent::Nothing;
         };
         if status.history_epoch < self.volume_epoch {
-            // The segment's SCL may include truncated records, so it is ignored for now (rule 12).
+            // The segment's SCL may include truncated records, so it is ignored for now (README, rule 12).
             return group.on_history_missing(status.from);
         }
         group.update_positions(status);
@@ -497,14 +497,8 @@ impl WriterCore {
         WriterEvent::Fenced { by }
     }
 
-    /// Reports that a newer writer exists, as learned from the metadata store, for example.
-    pub fn on_fenced(&mut self, by: VolumeEpoch) {
-        assert!(by > self.volume_epoch, "a writer is fenced by a newer epoch only");
-        self.fence(by);
-    }
-
     /// Adds the next protection group. Its segments must exist durably, and it must be recorded in the metadata store
-    /// (rule 13).
+    /// (README, rule 13).
     ///
     /// # Panics
     /// Panics if the group would lie beyond the highest page number.
@@ -526,7 +520,7 @@ impl WriterCore {
     }
 
     /// Starts a repair that is already in the metadata store. It supersedes a change in progress, and takes effect once
-    /// a read quorum of the previous membership has it (rule 20).
+    /// a read quorum of the previous membership has it (README, rule 20).
     pub(crate) fn repair_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.activate_group(pg).expect("the group exists").repair_membership(membership);
     }

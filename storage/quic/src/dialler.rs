@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use redoubt_page::PgId;
-use redoubt_protocol::{NodeId, Origin};
+use redoubt_protocol::{NodeId, SenderId};
 
 use crate::addresses::{NodeAddress, Resolver};
 use crate::endpoint::Endpoint;
@@ -23,7 +23,7 @@ pub(crate) struct NodeConnector {
     pub(crate) node: NodeId,
     address: Option<NodeAddress>,
     /// The connection to each shard. Empty between attempts.
-    links: Vec<Origin>,
+    links: Vec<SenderId>,
     is_up: bool,
     down_since: Instant,
     next_lookup_at: Instant,
@@ -48,12 +48,12 @@ impl NodeConnector {
         self.is_up
     }
 
-    pub(crate) fn has_link(&self, link: Origin) -> bool {
+    pub(crate) fn has_link(&self, link: SenderId) -> bool {
         self.links.contains(&link)
     }
 
     /// Returns the connection to the shard that holds a group, provided that all of the node's connections are open.
-    pub(crate) fn link_for_group(&self, pg: PgId) -> Option<Origin> {
+    pub(crate) fn link_for_group(&self, pg: PgId) -> Option<SenderId> {
         self.address
             .as_ref()
             .filter(|_| self.is_up)

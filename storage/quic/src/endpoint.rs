@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quinn_proto::{ClientConfig, ConnectionHandle, DatagramEvent, EcnCodepoint, ServerConfig, Transmit};
-use redoubt_protocol::{NodeId, Origin};
+use redoubt_protocol::{NodeId, SenderId};
 
 use crate::admission::MemberAllowlist;
 use crate::config;
@@ -34,7 +34,7 @@ pub(crate) struct Endpoint {
     incarnation: u64,
     /// The connections, keyed by an ID that is never reused.
     pub(crate) links: Links,
-    link_ids: BTreeMap<ConnectionHandle, Origin>,
+    link_ids: BTreeMap<ConnectionHandle, SenderId>,
     last_link_id: u64,
 }
 
@@ -74,7 +74,7 @@ impl Endpoint {
         address: SocketAddr,
         incarnation: u64,
         now: Instant,
-    ) -> Result<Origin, LinkError> {
+    ) -> Result<SenderId, LinkError> {
         let peer_name = MemberName::Node(node);
         let config = self.client_config.transport_config(config::transport_config(address)).clone();
         let connection = self.quic.connect(now, config, address, &peer_name.to_string())?;
@@ -85,9 +85,9 @@ impl Endpoint {
         )))
     }
 
-    fn add_link(&mut self, link: Link) -> Origin {
+    fn add_link(&mut self, link: Link) -> SenderId {
         self.last_link_id += 1;
-        let origin = Origin::new(self.last_link_id);
+        let origin = SenderId::new(self.last_link_id);
         self.link_ids.insert(link.handle, origin);
         self.links.insert(origin, Box::new(link));
         origin
@@ -163,7 +163,7 @@ impl Endpoint {
     }
 
     /// Returns the next connection event, with the connection's ID and remote address.
-    pub(crate) fn next_event(&mut self) -> Option<(Origin, SocketAddr, LinkEvent)> {
+    pub(crate) fn next_event(&mut self) -> Option<(SenderId, SocketAddr, LinkEvent)> {
         let (origin, link) = self.links.active_mut().find(|(_, link)| !link.events.is_empty())?;
         Some((origin, link.connection.remote_address(), link.events.pop_front()?))
     }

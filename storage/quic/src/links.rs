@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use redoubt_protocol::Origin;
+use redoubt_protocol::SenderId;
 
 use crate::link::Link;
 
@@ -15,8 +15,8 @@ const MIN_IDLE_TIME: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(crate) struct Links {
     /// The active connections, sorted by ID.
-    active: Vec<(Origin, Box<Link>)>,
-    idle: BTreeMap<Origin, Box<Link>>,
+    active: Vec<(SenderId, Box<Link>)>,
+    idle: BTreeMap<SenderId, Box<Link>>,
     /// A lower bound on the earliest timer of any idle connection.
     next_idle_timer: Option<Instant>,
 }
@@ -26,19 +26,19 @@ impl Links {
         self.active.len() + self.idle.len()
     }
 
-    pub(crate) fn insert(&mut self, origin: Origin, link: Box<Link>) {
+    pub(crate) fn insert(&mut self, origin: SenderId, link: Box<Link>) {
         let at = self.active_index(origin).expect_err("a number is not used again");
         self.active.insert(at, (origin, link));
     }
 
-    pub(crate) fn get(&self, origin: Origin) -> Option<&Link> {
+    pub(crate) fn get(&self, origin: SenderId) -> Option<&Link> {
         self.active_index(origin)
             .map_or_else(|_| self.idle.get(&origin), |at| Some(&self.active[at].1))
             .map(|link| &**link)
     }
 
     /// Returns a connection for modification, and marks it active.
-    pub(crate) fn get_mut(&mut self, origin: Origin) -> Option<&mut Link> {
+    pub(crate) fn get_mut(&mut self, origin: SenderId) -> Option<&mut Link> {
         let place = self.active_index(origin);
         if let Err(at) = place {
             self.active.insert(at, self.idle.remove_entry(&origin)?);
@@ -52,11 +52,11 @@ impl Links {
     }
 
     /// Iterates over the active connections. They include every connection for which [`Link::is_idle`] is false.
-    pub(crate) fn active(&self) -> impl Iterator<Item = (Origin, &Link)> {
+    pub(crate) fn active(&self) -> impl Iterator<Item = (SenderId, &Link)> {
         self.active.iter().map(|(origin, link)| (*origin, &**link))
     }
 
-    pub(crate) fn active_mut(&mut self) -> impl Iterator<Item = (Origin, &mut Link)> {
+    pub(crate) fn active_mut(&mut self) -> impl Iterator<Item = (SenderId, &mut Link)> {
         self.active.iter_mut().map(|(origin, link)| (*origin, &mut **link))
     }
 
@@ -82,7 +82,7 @@ impl Links {
         }
     }
 
-    fn active_index(&self, origin: Origin) -> Result<usize, usize> {
+    fn active_index(&self, origin: SenderId) -> Result<usize, usize> {
         self.active.binary_search_by_key(&origin, |(origin, _)| *origin)
     }
 }

@@ -15,7 +15,7 @@ use quinn_proto::ConnectionError;
 use redoubt_io::SocketWatch;
 use redoubt_node::{Outbound, Placement, ShardHandle};
 use redoubt_page::PgId;
-use redoubt_protocol::{FillSource, Message, NodeId, Origin, RequestId};
+use redoubt_protocol::{FillSource, Message, NodeId, RequestId, SenderId};
 
 use crate::addresses::{AddressDirectory, NodeAddress, Resolver};
 use crate::dialler::NodeConnector;
@@ -115,7 +115,7 @@ struct ShardNetwork {
     peers: Vec<NodeConnector>,
     resolver: Resolver,
     shard: ShardHandle,
-    members: BTreeMap<Origin, RemoteMember>,
+    members: BTreeMap<SenderId, RemoteMember>,
     next_poll_at: Instant,
     incoming: IncomingDatagrams,
     outgoing: OutgoingDatagrams,
@@ -134,7 +134,7 @@ struct RemoteMember {
 }
 
 impl Outbound for ShardServer {
-    fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
+    fn deliver(&self, to: SenderId, messages: &mut Vec<Message>) {
         let network = &mut *self.0.borrow_mut();
         let (Some(member), Some(link)) = (network.members.get_mut(&to), network.endpoint.links.get_mut(to))
         else {
@@ -153,7 +153,7 @@ impl Outbound for ShardServer {
         true
     }
 
-    fn peer_connection(&self, node: NodeId, pg: PgId) -> Option<Origin> {
+    fn peer_connection(&self, node: NodeId, pg: PgId) -> Option<SenderId> {
         let peers = &mut self.0.borrow_mut().peers;
         if peers.iter().all(|peer| peer.node != node) {
             // The peer has joined the cluster since this node started.
@@ -162,7 +162,7 @@ impl Outbound for ShardServer {
         peers.iter().find(|peer| peer.node == node)?.link_for_group(pg)
     }
 
-    fn supports_page_parts(&self, to: Origin) -> bool {
+    fn supports_page_parts(&self, to: SenderId) -> bool {
         self.0.borrow().endpoint.links.get(to).is_some_and(|link| link.supports_page_parts)
     }
 
@@ -186,7 +186,7 @@ impl Outbound for ShardServer {
         network.socket_watch.arm(context, deadline);
         // This iteration may have freed capacity for data that was left unread on a stream.
         let ShardNetwork { members, endpoint, .. } = network;
-        let is_left = |(origin, link): (Origin, &Link)| {
+        let is_left = |(origin, link): (SenderId, &Link)| {
             let mut readable = StreamKind::ALL.into_iter().filter(|lane| link.is_readable(*lane));
             readable.any(|lane| members.get(&origin).is_some_and(|member| member.may_read(link, lane)))
         };
@@ -281,7 +281,7 @@ impl RemoteMember {
         lane: StreamKind,
         messages: &mut Vec<Message>,
         shard: &ShardHandle,
-        origin: Origin,
+        origin: SenderId,
     ) {
         messages.retain(|message| match message {
             Message::GapFill(fill) if self.is_outgoing => fill.source == FillSource::Peer,

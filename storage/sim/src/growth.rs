@@ -25,8 +25,8 @@ use std::sync::Arc;
 
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    AddGroupStep, Address, CreateSegment, Member, Membership, Message, NodeId, Origin, RequestId, SegmentId,
-    TruncationHistory, VolumeCounters, VolumeId, Zone,
+    AddGroupStep, Address, CreateSegment, Member, Membership, Message, NodeId, RequestId, SegmentId,
+    SenderId, TruncationHistory, VolumeCounters, VolumeId, Zone,
 };
 
 use crate::metadata_store::{SimulatedStore, StoreBackup, StoreFaults, StoreResponse};
@@ -154,7 +154,7 @@ impl World {
                 history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
                 membership: Arc::clone(&group),
             };
-            node.handle_message(Origin::new(0), Message::CreateSegment(Box::new(create)), self.bugs);
+            node.handle_message(SenderId::new(0), Message::CreateSegment(Box::new(create)), self.bugs);
         }
         self.correct_layout(
             Some(VolumeCounters { volume_epoch, next_segment_id: 7, group_count: 1 }),
@@ -374,7 +374,7 @@ impl World {
             } else if let Some(node) =
                 self.nodes.get_mut(to as usize).filter(|node| self.now >= node.down_until)
             {
-                for (origin, answer) in node.handle_message(Origin::new(from.into()), message, self.bugs) {
+                for (origin, answer) in node.handle_message(SenderId::new(from.into()), message, self.bugs) {
                     self.send(to, origin.get() as u32, answer);
                 }
             }

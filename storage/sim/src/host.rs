@@ -12,7 +12,7 @@ use std::time::Duration;
 use redoubt_crash_sim::CrashSimStorage;
 use redoubt_io::Storage;
 use redoubt_node::{Outbound, PageJobPool, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
-use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, Origin};
+use redoubt_protocol::{CATCH_UP_TICK_MS, Message, NodeId, SenderId};
 
 #[cfg(feature = "injected-bugs")]
 use redoubt_protocol::InjectedBug;
@@ -21,7 +21,7 @@ use crate::disk::SimDisk;
 use crate::party::Endpoint;
 
 /// The messages that a host's nodes have queued for sending, in order.
-type Outbox = Rc<RefCell<Vec<(Origin, Message)>>>;
+type Outbox = Rc<RefCell<Vec<(SenderId, Message)>>>;
 
 type StartupFuture = Pin<Box<dyn Future<Output = Result<Shard<SimDisk>, ShardError>>>>;
 type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
@@ -33,7 +33,7 @@ struct OutboxSender {
 }
 
 impl Outbound for OutboxSender {
-    fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
+    fn deliver(&self, to: SenderId, messages: &mut Vec<Message>) {
         self.outbox.borrow_mut().extend(messages.drain(..).map(|message| (to, message)));
     }
 
@@ -41,7 +41,7 @@ impl Outbound for OutboxSender {
         self.nodes_by_host.len() > 1
     }
 
-    fn peer_connection(&self, node: NodeId, _: redoubt_page::PgId) -> Option<Origin> {
+    fn peer_connection(&self, node: NodeId, _: redoubt_page::PgId) -> Option<SenderId> {
         // The simulated network decides whether messages actually arrive.
         self.nodes_by_host
             .iter()
@@ -187,7 +187,7 @@ impl Host {
     }
 
     /// Delivers a message to the process.
-    pub fn deliver(&self, from: Origin, message: Message) {
+    pub fn deliver(&self, from: SenderId, message: Message) {
         self.handle.send(from, message);
     }
 
@@ -240,7 +240,7 @@ impl Host {
     ///
     /// # Errors
     /// The second result is an error if the process has exited.
-    pub fn run(&mut self) -> (Vec<(Origin, Message)>, Result<(), ExitReason>) {
+    pub fn run(&mut self) -> (Vec<(SenderId, Message)>, Result<(), ExitReason>) {
         let waker = Waker::from(Arc::clone(&self.wake_flag));
         let mut context = Context::from_waker(&waker);
         let mut result = Ok(());

@@ -143,11 +143,6 @@ impl<T, V: Clone> SimulatedStore<T, V> {
         self.contents.revision
     }
 
-    /// Delays all requests made from now on until `until_ms`.
-    pub fn hang_until(&mut self, until_ms: u64) {
-        self.hangs_until_ms = until_ms;
-    }
-
     /// Returns a snapshot of the current contents.
     pub fn backup(&self) -> StoreBackup<V> {
         self.contents.clone()
@@ -157,15 +152,6 @@ impl<T, V: Clone> SimulatedStore<T, V> {
     pub fn restore(&mut self, backup: StoreBackup<V>) {
         self.contents = backup;
         self.rollback_count += 1;
-    }
-
-    /// Simulates a restart of the store. Requests in flight are not applied, and their callers time out.
-    pub fn drop_requests(&mut self, now_ms: u64) {
-        for event in std::mem::take(&mut self.events).into_values() {
-            if let Event::Apply(_, Some(tag)) | Event::Respond(tag, _) = event {
-                self.schedule(now_ms, Event::Respond(tag, StoreResponse::TimedOut));
-            }
-        }
     }
 
     /// Returns how many times the store has been rolled back.

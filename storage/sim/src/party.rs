@@ -3,7 +3,7 @@
 use std::fmt;
 
 use redoubt_page::VolumeEpoch;
-use redoubt_protocol::Origin;
+use redoubt_protocol::SenderId;
 
 /// A sender or receiver of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,8 +22,8 @@ const IDS_PER_ENDPOINT_KIND: u64 = 1 << 40;
 
 impl Endpoint {
     /// Returns the sender ID by which nodes identify this endpoint.
-    pub fn to_origin(self) -> Origin {
-        Origin::new(match self {
+    pub fn to_origin(self) -> SenderId {
+        SenderId::new(match self {
             Endpoint::Compute(epoch) => epoch.get(),
             Endpoint::Host(at) => IDS_PER_ENDPOINT_KIND + at as u64,
             Endpoint::StatusPoller(at) => 2 * IDS_PER_ENDPOINT_KIND + at as u64,
@@ -32,7 +32,7 @@ impl Endpoint {
     }
 
     /// Returns the endpoint that a sender ID identifies.
-    pub fn from_origin(origin: Origin) -> Endpoint {
+    pub fn from_origin(origin: SenderId) -> Endpoint {
         let (kind, at) = (origin.get() / IDS_PER_ENDPOINT_KIND, origin.get() % IDS_PER_ENDPOINT_KIND);
         match kind {
             0 => Endpoint::Compute(VolumeEpoch::new(at)),

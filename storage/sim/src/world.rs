@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use redoubt_node::ShardOptions;
 use redoubt_page::{PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, Message, NodeId, Origin, SegmentId, SendPacing, VolumeGeometry, VolumeId};
+use redoubt_protocol::{Address, Message, NodeId, SegmentId, SendPacing, SenderId, VolumeGeometry, VolumeId};
 
 use crate::compute::{Compute, MessageOutcome};
 use crate::disk::{FlushBug, SimDisk};
@@ -393,7 +393,7 @@ impl World {
     // Messages.
 
     /// Routes a message that one of a host's nodes has sent.
-    fn route_host_message(&mut self, host: usize, to: Origin, message: Message) {
+    fn route_host_message(&mut self, host: usize, to: SenderId, message: Message) {
         let is_damage = match &message {
             Message::SealReport(report) => !report.is_undamaged,
             Message::Rejected(refused) => refused.reason == redoubt_protocol::RejectReason::Damaged,

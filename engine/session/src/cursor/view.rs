@@ -1,13 +1,13 @@
 //! The function behind the `pg_cursors` view.
 
 use super::ScrollMethod;
-use crate::functions::{SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_sets};
+use crate::functions::{SrfTable, make_row, make_tuple_desc, rows_from_vec, session_srfs};
 use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
 
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_cursor"(&Session): pg_cursor;
 };
 

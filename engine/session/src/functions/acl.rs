@@ -2,8 +2,7 @@
 //! src/backend/utils/adt/acl.c).
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_catalog::acl::{Acl, AclItem, AclObjectKind, Privileges};
 use redoubt_catalog::ddl::{ObjectAddress, class};
@@ -23,7 +22,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "aclremove": |_, _, _| Err(no_longer_supported_error("aclremove"));
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "aclexplode": acl_explode;
 };
 

@@ -2,8 +2,7 @@
 //! `pg_terminate_backend`.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use crate::activity::Activity;
 use crate::instance::Instance;
@@ -34,7 +33,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_get_db_numbackends"(&Instance): database_session_count;
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_stat_get_activity"(&Session): pg_stat_get_activity;
     "pg_stat_get_backend_idset"(&Instance): backend_ids;
     "pg_stat_get_progress_info"(&Instance): pg_stat_get_progress_info;

@@ -2,7 +2,7 @@
 //! `engine/catalog/src/sql_bodies.rs`.
 
 use super::objects::{output_rows, output_tuple_desc};
-use super::{SetFunctionTable, extensions, make_row, session_sets};
+use super::{SrfTable, extensions, make_row, session_srfs};
 use crate::activity::wait_event_names;
 use crate::instance::Instance;
 use redoubt_buffer::{WaitEvent, WaitTotals};
@@ -11,7 +11,7 @@ use redoubt_functions::{CallContext, Datum, Rows};
 use redoubt_statement::env::StatementEnv;
 use redoubt_txn::{LockManager, LockTag};
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "aurora_stat_statements"(&Instance): aurora_stat_statements;
     "aurora_stat_system_waits": |env, call, _| output_rows(env, call, all_wait_events().iter().filter_map(WaitEventInfo::totals_row).collect());
     "aurora_stat_wait_event": |env, call, _| output_rows(env, call, all_wait_events().iter().map(WaitEventInfo::name_row).collect());

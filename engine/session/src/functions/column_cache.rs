@@ -1,8 +1,7 @@
 //! SQL functions that list the contents of the column cache and prewarm it.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{INT8, OID};
@@ -11,7 +10,7 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_txn::LockMode;
 
 pub(super) const BUILTINS: FunctionTable = session_functions! { "redoubt_prewarm": prewarm; };
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! { "redoubt_column_cache": cached_tables; };
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! { "redoubt_column_cache": cached_tables; };
 
 fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let relid = args[0].as_oid()?;

@@ -1,8 +1,7 @@
 //! Functions that return the definitions of objects as SQL: `pg_get_expr` and the `pg_get_*def` family.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
@@ -45,7 +44,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_relation_is_updatable": updatable_events;
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_options_to_table": pg_options_to_table;
 
 };

@@ -1,8 +1,8 @@
 //! Functions that list the available extensions, and the functions of `pg_stat_statements`.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets, text_or_null,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
+    text_or_null,
 };
 use crate::instance::Instance;
 use redoubt_commands::ddl::{ExtensionPackage, mark_configuration_table};
@@ -23,7 +23,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_statements:pg_stat_statements_reset(oid,oid,int8,bool)"(&Instance): |instance, _, _, args| reset_statements(instance, args, args[3].as_bool()?);
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_available_extensions": |env, _, _| Ok(available_extensions(env));
     "pg_available_extension_versions": |env, _, _| available_versions(env);
     "pg_extension_update_paths": |env, _, args| update_paths(env, args[0].as_str()?);

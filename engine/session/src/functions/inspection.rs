@@ -2,8 +2,7 @@
 
 use super::objects::output_rows;
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_access::HeapCorruption;
 use redoubt_catalog::rows::PgProc;
@@ -30,7 +29,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pgstattuple:pgstathashindex": |env, call, args| relation_statistics_row(env, call, args, pgstattuple::hash_index_stats);
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "amcheck:verify_heapam": verify_heap;
     "pg_buffercache:numa_pages": |_, _, _| Err(PgError::unsupported("pg_buffercache_numa"));
     "pg_buffercache:pages": buffer_pages;

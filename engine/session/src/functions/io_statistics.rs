@@ -3,8 +3,8 @@
 
 use super::statistics::{count_datum, milliseconds_datum, timestamp_or_null};
 use super::{
-    FunctionTable, SetFunctionTable, make_record, may_see_sessions, project_declared_row, rows_from_vec,
-    session_functions, session_sets,
+    FunctionTable, SrfTable, make_record, may_see_sessions, project_declared_row, rows_from_vec,
+    session_functions, session_srfs,
 };
 use crate::instance::Instance;
 use crate::instance::statistics::{BACKEND_TYPES, ResettableUsage, backend_type};
@@ -26,7 +26,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_reset_backend_stats"(&Instance): reset_session_statistics;
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_stat_get_io"(&Instance): pg_stat_get_io;
     "pg_stat_get_backend_io"(&Instance): |instance, env, _, args| {
         Ok(rows_from_vec(session_totals(instance, env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))

@@ -1,6 +1,6 @@
 //! The call handlers and validators of procedural languages, under PostgreSQL's C symbols.
 
-use super::{FunctionTable, SetFunctionTable, session_functions, session_sets};
+use super::{FunctionTable, SrfTable, session_functions, session_srfs};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -17,7 +17,7 @@ pub(super) const HANDLERS: FunctionTable = session_functions! {
     "plpgsql_validator": |env, _, args| validate_function_body(env, args, "plpgsql", |scope, row| plpgsql::check_plpgsql_body(scope, row, None));
 };
 
-pub(super) const SET_HANDLERS: SetFunctionTable = session_sets! {
+pub(super) const SET_HANDLERS: SrfTable = session_srfs! {
     "fmgr_sql"(&Session): |session, env, context, args| sql::call_set_returning(session.routine_caller(), env, context, args);
     "plpgsql_call_handler"(&Session): |session, env, context, args| plpgsql::call_set_returning(session.routine_caller(), env, context, args);
 };

@@ -2,7 +2,7 @@
 //! publications.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, rows_from_vec, session_functions, session_sets, text_or_null,
+    FunctionTable, SrfTable, make_row, rows_from_vec, session_functions, session_srfs, text_or_null,
 };
 use redoubt_catalog::ddl::ObjectIdentity;
 use redoubt_catalog::ddl::{ObjectAddress, class};
@@ -39,7 +39,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "test_fdw_handler": |_, _, _| Err(PgError::unsupported("test_fdw_handler"));
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_event_trigger_dropped_objects": |env, context, _| output_rows(env, context, event_trigger_rows(env, context, EVENT_SQL_DROP)?);
     "pg_event_trigger_ddl_commands": |env, context, _| output_rows(env, context, event_trigger_rows(env, context, EVENT_COMMAND_END)?);
     "postgres_fdw:postgres_fdw_get_connections()": |env, context, _| {

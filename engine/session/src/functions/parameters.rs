@@ -2,8 +2,8 @@
 //! `pg_settings`.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets, text_or_null,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
+    text_or_null,
 };
 use crate::instance::Instance;
 use crate::session::Session;
@@ -30,7 +30,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_settings_get_flags": setting_flags;
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "show_all_settings"(&Instance): all_settings;
 };
 

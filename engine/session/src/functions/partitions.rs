@@ -2,8 +2,7 @@
 //! partition.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_catalog::rows::PgInherits;
 use redoubt_catalog::{Relation, index_oids};
@@ -19,7 +18,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "satisfies_hash_partition": satisfies_hash_partition;
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_partition_ancestors": partition_ancestors;
     "pg_partition_tree": partition_tree;
 };

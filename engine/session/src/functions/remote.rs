@@ -1,7 +1,7 @@
 //! The built-in functions of `aws_s3` and `dblink`, by C symbol.
 
 use super::objects::{output_rows, output_tuple_desc, text_elements};
-use super::{FunctionTable, SetFunctionTable, make_row, rows_from_vec, session_functions, session_sets};
+use super::{FunctionTable, SrfTable, make_row, rows_from_vec, session_functions, session_srfs};
 use redoubt_commands::aws_s3;
 use redoubt_commands::dblink::{self, DblinkCall, DblinkResult, statements};
 use redoubt_commands::ddl::event_trigger::text_array;
@@ -35,7 +35,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "dblink:validator": |_, _, args| dblink::validate_options(&text_elements(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void);
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "dblink:fetch": |env, call, args| remote_rows(env, call, || DblinkCall::new(env, args, 2)?.fetch());
     "dblink:get_notify": |env, call, args| output_rows(env, call, DblinkCall::new(env, args, 0)?.get_notify()?);
     "dblink:get_pkey": dblink_get_pkey;

@@ -2,8 +2,7 @@
 //! counterparts.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use crate::cluster::{ClusterStatus, Member, ReplayPauseState, Role, WaitCondition, cpu_percent, now_us};
 use crate::instance::Instance;
@@ -32,7 +31,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "aurora_db_instance_identifier"(&Instance): |instance, env, _, _| Ok(Datum::text(cluster_status(instance, env).local_member.name()));
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_stat_get_wal_senders"(&Instance): pg_stat_get_wal_senders;
     "aurora_replica_status"(&Instance): replica_status;
 };

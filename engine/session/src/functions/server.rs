@@ -4,8 +4,7 @@
 //! WAL files, relation files, named temporary files) are empty.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use crate::log::files::{self, Format};
 use redoubt_catalog::rows::PgDatabase;
@@ -32,7 +31,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_database_collation_actual_version": database_collation_version;
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_config": pg_config;
     "pg_get_keywords": pg_get_keywords;
     "pg_get_shmem_allocations": no_rows;

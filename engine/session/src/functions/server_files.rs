@@ -1,7 +1,7 @@
 //! Functions that read files on the instance's machine: `pg_read_file`, `pg_stat_file`, `pg_ls_dir` and related
 //! functions.
 
-use super::{FunctionTable, SetFunctionTable, make_record, rows_from_vec, session_functions, session_sets};
+use super::{FunctionTable, SrfTable, make_record, rows_from_vec, session_functions, session_srfs};
 use redoubt_commands::copy::file_error;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT8, TEXT, TIMESTAMPTZ};
@@ -29,7 +29,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_file_1arg": pg_stat_file;
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_ls_dir": pg_ls_dir;
     "pg_ls_dir_1arg": pg_ls_dir;
     "pg_ls_logdir": pg_ls_logdir;

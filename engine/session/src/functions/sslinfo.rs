@@ -2,7 +2,7 @@
 
 use super::activity::certificate_serial_datum;
 use super::objects::output_rows;
-use super::{FunctionTable, SetFunctionTable, session_functions, session_sets, text_or_null};
+use super::{FunctionTable, SrfTable, session_functions, session_srfs, text_or_null};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_statement::env::StatementEnv as Env;
@@ -51,7 +51,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "sslinfo:issuer_field": |env, _, args| distinguished_name_field(env, ISSUER_NAME_INDEX, args[0].as_str()?);
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "sslinfo:extension_info": |env, call, _| {
         let all = tls_info(env).into_iter().flat_map(|tls| tls.extensions.iter().cloned());
         output_rows(env, call, all.map(|(name, value, critical)| vec![Datum::text(name), Datum::text(value), Datum::Bool(critical)]).collect())

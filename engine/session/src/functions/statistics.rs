@@ -2,8 +2,7 @@
 //! page writes) are 0, and values that are not tracked are NULL.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use crate::instance::Instance;
 use crate::instance::statistics::{CumulativeStatistics, ResettableUsage};
@@ -127,7 +126,7 @@ pub(super) const BUILTINS: FunctionTable = answers! {
         "pg_stat_clear_snapshot", "pg_stat_force_next_flush", "pg_stat_reset_slru";
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_stat_get_recovery_prefetch"(&Instance): recovery_prefetch_statistics;
 };
 

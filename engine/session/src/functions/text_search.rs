@@ -1,8 +1,7 @@
 //! Text search functions that need the session, to read `default_text_search_config` or to run a query.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_catalog::regnames::split_name;
 use redoubt_catalog::rows::PgTsParser;
@@ -37,7 +36,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "tsquery_rewrite_query": rewrite_by_query;
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "ts_stat1": ts_stat;
     "ts_stat2": ts_stat;
     "ts_parse_byid": |env, context, args| call_parser_function("ts_parse_byid", env, context, args);

@@ -2,8 +2,7 @@
 //! `regress` library.
 
 use super::{
-    FunctionTable, SetFunctionTable, make_row, make_tuple_desc, rows_from_vec, session_functions,
-    session_sets,
+    FunctionTable, SrfTable, make_row, make_tuple_desc, rows_from_vec, session_functions, session_srfs,
 };
 use redoubt_access::compression::{pglz_compress, pglz_decompress};
 use redoubt_error::{PgError, PgResult, code};
@@ -25,7 +24,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "reverse_name": |_, _, args| Ok(Datum::text(args[0].as_str()?.chars().rev().collect::<String>()));
 };
 
-pub(super) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_get_catalog_foreign_keys": catalog_foreign_keys;
 };
 

@@ -3,8 +3,8 @@
 use super::decoding::{Decoder, Sink};
 use super::{invalid_parameter_error, reject_two_phase, retention_bytes};
 use crate::functions::{
-    FunctionTable, SetFunctionTable, make_record, make_row, make_tuple_desc, may_see_sessions,
-    project_declared_rows, session_functions, session_sets,
+    FunctionTable, SrfTable, make_record, make_row, make_tuple_desc, may_see_sessions, project_declared_rows,
+    session_functions, session_srfs,
 };
 use crate::instance::Instance;
 use crate::session::Session;
@@ -38,7 +38,7 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_stat_reset_replication_slot": reset_statistics;
 };
 
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
+pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_get_replication_slots": pg_get_replication_slots;
     "pg_logical_slot_get_changes"(&Session): |session, env, _, args| decode_slot_changes(session, env, args, true, false);
     "pg_logical_slot_peek_changes"(&Session): |session, env, _, args| decode_slot_changes(session, env, args, false, false);

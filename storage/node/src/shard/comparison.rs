@@ -8,7 +8,9 @@ use std::rc::Rc;
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
-use redoubt_protocol::{CopyReport, Message, Origin, PageCopy, PageReplay, RangeReply, ReadPage, ReadRange};
+use redoubt_protocol::{
+    CopyReport, Message, PageCopy, PageReplay, RangeReply, ReadPage, ReadRange, SenderId,
+};
 
 use super::Shard;
 use super::materialise::MaterialiseError;
@@ -24,7 +26,7 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn report_page_copies(
         &self,
         slot: usize,
-        to: Origin,
+        to: SenderId,
         range: ReadRange,
     ) -> Result<(), ShardError> {
         let ReadRange { first_read, page_mask, reply_format, .. } = range;

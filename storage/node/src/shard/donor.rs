@@ -10,7 +10,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{
-    Address, CatchUpEvent, Epochs, Images, Message, Origin, PageImages, SegmentId, StoredPage, TransferId,
+    Address, CatchUpEvent, Epochs, Images, Message, PageImages, SegmentId, SenderId, StoredPage, TransferId,
 };
 
 use super::Shard;
@@ -48,7 +48,7 @@ impl<S: Storage> Shard<S> {
     pub(super) fn offer_images(
         &self,
         slot: usize,
-        to: Origin,
+        to: SenderId,
         peer: Address,
         epochs: Epochs,
         requested: (SegmentId, Lsn),
@@ -68,7 +68,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Sends a message of pages, and prepares the next one while it is in transit.
-    pub(super) async fn serve_images(&self, to: Origin, request: Images) -> Result<(), ShardError> {
+    pub(super) async fn serve_images(&self, to: SenderId, request: Images) -> Result<(), ShardError> {
         let id = TransferId::from_message(&request);
         if let Some(slot) = self.slot_of_segment(request.from) {
             self.send_and_read_ahead(slot, to, request).await?;
@@ -77,7 +77,12 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    async fn send_and_read_ahead(&self, slot: usize, to: Origin, request: Images) -> Result<(), ShardError> {
+    async fn send_and_read_ahead(
+        &self,
+        slot: usize,
+        to: SenderId,
+        request: Images,
+    ) -> Result<(), ShardError> {
         let ahead = self.with_read_ahead(&request, |ahead| ahead.next_message.take());
         let position = |message: &Images| (message.read_point, message.changed_after, message.first_page);
         let made = match ahead.filter(|ahead| position(ahead) == position(&request)) {

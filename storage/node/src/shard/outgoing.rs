@@ -1,24 +1,24 @@
 //! Buffers outgoing messages until the end of a step, so that each destination gets one delivery per step.
 
-use redoubt_protocol::{Message, Origin};
+use redoubt_protocol::{Message, SenderId};
 
 use crate::inbox::Outbound;
 
 /// Undelivered messages, grouped by destination. There are only a few destinations.
 #[derive(Default)]
 pub struct OutgoingMessages {
-    by_destination: Vec<(Origin, Vec<Message>)>,
+    by_destination: Vec<(SenderId, Vec<Message>)>,
 }
 
 impl OutgoingMessages {
     /// Adds a message.
     #[inline(always)]
-    pub fn push(&mut self, to: Origin, message: Message) {
+    pub fn push(&mut self, to: SenderId, message: Message) {
         self.queue_for_destination(to).push(message);
     }
 
     #[inline]
-    fn queue_for_destination(&mut self, to: Origin) -> &mut Vec<Message> {
+    fn queue_for_destination(&mut self, to: SenderId) -> &mut Vec<Message> {
         let at = self
             .by_destination
             .iter()
@@ -28,14 +28,14 @@ impl OutgoingMessages {
     }
 
     #[cold]
-    fn add_destination(&mut self, to: Origin) -> usize {
+    fn add_destination(&mut self, to: SenderId) -> usize {
         self.by_destination.push((to, Vec::new()));
         self.by_destination.len() - 1
     }
 
     /// Removes and returns the messages for one destination.
     #[inline]
-    pub fn take(&mut self, to: Origin) -> Vec<Message> {
+    pub fn take(&mut self, to: SenderId) -> Vec<Message> {
         let found = self.by_destination.iter_mut().find(|(origin, _)| *origin == to);
         found.map(|(_, messages)| std::mem::take(messages)).unwrap_or_default()
     }

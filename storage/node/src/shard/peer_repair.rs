@@ -11,7 +11,7 @@ use std::rc::Rc;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{
-    Message, Origin, PageReply, ReadPage, RequestId, SegmentCore, decode_served_page, select_peer,
+    Message, PageReply, ReadPage, RequestId, SegmentCore, SenderId, decode_served_page, select_peer,
 };
 
 use super::Shard;
@@ -79,7 +79,7 @@ impl<S: Storage> Shard<S> {
 
     /// Sends a peer a page as of the highest LSN that cannot be truncated. If the request cannot be served, the peer
     /// tries another node.
-    pub(super) fn serve_repair_page(&self, slot: usize, to: Origin, core: &SegmentCore, read: ReadPage) {
+    pub(super) fn serve_repair_page(&self, slot: usize, to: SenderId, core: &SegmentCore, read: ReadPage) {
         let read_point = core.coalesce_limit();
         if read_point >= read.pg_tail && core.check_page_read(&read).is_ok() {
             self.queue_read(ReadJob::Page { slot, to, read: ReadPage { read_point, ..read } });

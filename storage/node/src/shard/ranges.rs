@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::filter::RowFilter;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
-use redoubt_protocol::{Message, Origin, RangeReply, RangeReplyFormat, ReadPage, ReadRange, RejectReason};
+use redoubt_protocol::{Message, RangeReply, RangeReplyFormat, ReadPage, ReadRange, RejectReason, SenderId};
 
 use super::Shard;
 use super::read_loop::ReadJob;
@@ -19,7 +19,7 @@ const CONCURRENT_PAGES: usize = 16;
 const PAGES_PER_YIELD: u64 = 8;
 
 impl<S: Storage> Shard<S> {
-    pub(super) fn admit_range_read(&self, from: Origin, range: ReadRange) {
+    pub(super) fn admit_range_read(&self, from: SenderId, range: ReadRange) {
         let ReadPage { to, request, .. } = range.first_read;
         let admit = |slot: usize| {
             self.nodes[slot].segments.borrow()[&to.segment].check_range_read(&range).map(|()| slot)
@@ -34,7 +34,7 @@ impl<S: Storage> Shard<S> {
     pub(super) async fn serve_range(
         &self,
         slot: usize,
-        to: Origin,
+        to: SenderId,
         range: ReadRange,
     ) -> Result<(), ShardError> {
         if range.reply_format != RangeReplyFormat::Pages {

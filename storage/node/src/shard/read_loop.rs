@@ -10,8 +10,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use redoubt_protocol::{
-    Address, Epochs, GapFill, Images, Message, Origin, PageReply, ReadPage, ReadRange, RecordBatch,
-    RecordRequester, Records, RejectReason, Rejected, RequestId, SharedBytes,
+    Address, Epochs, GapFill, Images, Message, PageReply, ReadPage, ReadRange, RecordBatch, RecordRequester,
+    Records, RejectReason, Rejected, RequestId, SenderId, SharedBytes,
 };
 
 use super::Shard;
@@ -34,12 +34,12 @@ pub(super) enum ReadJob {
         /// The slot (index in the shard) of the node that serves the read.
         slot: usize,
         /// The connection to which the response is sent.
-        to: Origin,
+        to: SenderId,
         /// The page read request.
         read: ReadPage,
     },
     /// A read of a range of neighbouring pages.
-    Range { slot: usize, to: Origin, range: ReadRange },
+    Range { slot: usize, to: SenderId, range: ReadRange },
     /// A read of the log records in an LSN range.
     Records {
         /// The slot (index in the shard) of the node that serves the read.
@@ -47,7 +47,7 @@ pub(super) enum ReadJob {
         /// The segment to read from.
         address: Address,
         /// The connection to which the response is sent.
-        to: Origin,
+        to: SenderId,
         /// Who the records are for, which determines the type of the response.
         requester_kind: RecordRequester,
         /// The epochs to include in the response.
@@ -62,7 +62,7 @@ pub(super) enum ReadJob {
     /// Page images for a peer, sent instead of records.
     Images {
         /// The connection to which the images are sent.
-        to: Origin,
+        to: SenderId,
         /// The response message to send, with its pages still to be filled in.
         request: Images,
     },
@@ -164,7 +164,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Passes a read request to its segment, which accepts or rejects it.
-    fn admit_read(&self, from: Origin, message: Message) {
+    fn admit_read(&self, from: SenderId, message: Message) {
         let to = message.address();
         let read = match message {
             Message::ReadPage(read) => read,
@@ -184,7 +184,7 @@ impl<S: Storage> Shard<S> {
         self.deliver_outgoing();
     }
 
-    pub(super) fn reject(&self, to: Origin, from: Address, request: RequestId, reason: RejectReason) {
+    pub(super) fn reject(&self, to: SenderId, from: Address, request: RequestId, reason: RejectReason) {
         self.outgoing.borrow_mut().push(to, Message::Rejected(Rejected { from, request, reason }));
     }
 
@@ -203,7 +203,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    async fn serve_page(&self, slot: usize, to: Origin, read: ReadPage) -> Result<(), ShardError> {
+    async fn serve_page(&self, slot: usize, to: SenderId, read: ReadPage) -> Result<(), ShardError> {
         // Materialise inline: the reader is waiting for this single page, and queueing would cost more than the work.
         match self.page_to_serve(PageJobPool::INLINE, slot, to, read).await {
             Ok(image) => {
@@ -219,7 +219,7 @@ impl<S: Storage> Shard<S> {
     pub(super) fn reject_failed_read(
         &self,
         slot: usize,
-        to: Origin,
+        to: SenderId,
         read: ReadPage,
         error: MaterialiseError,
     ) -> Result<(), ShardError> {
@@ -323,7 +323,7 @@ impl<S: Storage> Shard<S> {
         &self,
         slot: usize,
         address: Address,
-        to: Origin,
+        to: SenderId,
         purpose: RecordRequester,
         epochs: Epochs,
         found: (Lsn, Result<Option<RecordBatch>, RejectReason>),

@@ -12,7 +12,7 @@ use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, MAX_MTR_PAGES, Page, PageId, PgId, decode_record_prefix};
 use redoubt_protocol::{
-    LogPositions, Membership, Message, NodeId, Origin, RequestId, SegmentId, TruncationHistory,
+    LogPositions, Membership, Message, NodeId, RequestId, SegmentId, SenderId, TruncationHistory,
     VolumeGeometry,
 };
 
@@ -38,7 +38,7 @@ pub struct SalvagedShard<S: Storage>(Rc<Shard<S>>);
 struct NullOutbound;
 
 impl Outbound for NullOutbound {
-    fn deliver(&self, _: Origin, messages: &mut Vec<Message>) {
+    fn deliver(&self, _: SenderId, messages: &mut Vec<Message>) {
         messages.clear();
     }
 }

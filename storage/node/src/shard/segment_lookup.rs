@@ -3,13 +3,13 @@
 use redoubt_io::Storage;
 use redoubt_page::PgId;
 use redoubt_protocol::{
-    CreateSegment, Message, NodeId, Origin, SegmentLayoutInfo, SegmentLookup, SegmentLookupReply,
+    CreateSegment, Message, NodeId, SegmentLayoutInfo, SegmentLookup, SegmentLookupReply, SenderId,
 };
 
 use super::Shard;
 
 impl<S: Storage> Shard<S> {
-    pub(super) fn send_segment_info(&self, from: Origin, lookup: SegmentLookup) {
+    pub(super) fn send_segment_info(&self, from: SenderId, lookup: SegmentLookup) {
         let held = SegmentLookupReply { lookup, segment: self.segment_info(lookup.node, lookup.to.pg) };
         self.outgoing.borrow_mut().push(from, Message::SegmentLookupReply(Box::new(held)));
     }

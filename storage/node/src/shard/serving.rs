@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, PgId, RecordRef};
-use redoubt_protocol::{Origin, ReadPage};
+use redoubt_protocol::{ReadPage, SenderId};
 
 use super::Shard;
 use super::materialise::MaterialiseError;
@@ -18,7 +18,7 @@ impl<S: Storage> Shard<S> {
         &self,
         work: &PageJobPool,
         slot: usize,
-        to: Origin,
+        to: SenderId,
         read: ReadPage,
     ) -> Result<Vec<u8>, MaterialiseError> {
         let (pg, page, upto) = (read.to.pg, read.page, read.read_point);

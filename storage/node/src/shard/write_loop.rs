@@ -7,8 +7,8 @@ use std::task::Poll;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, Origin, RejectReason,
-    Rejected, RequestId, RestorePoint, SegmentCore, SegmentId, SegmentOutput,
+    Address, Append, CatchUpEvent, CompactOutput, ControlState, CreateSegment, Message, RejectReason,
+    Rejected, RequestId, RestorePoint, SegmentCore, SegmentId, SegmentOutput, SenderId,
 };
 
 use super::pending::{CompletedWrite, PendingWrites};
@@ -64,7 +64,7 @@ impl WriteState {
 struct PendingCreation {
     create: CreateSegment,
     control: ControlState,
-    requesters: Vec<Origin>,
+    requesters: Vec<SenderId>,
 }
 
 impl<S: Storage> Shard<S> {
@@ -156,7 +156,7 @@ impl<S: Storage> Shard<S> {
     /// Handles an append message. `woken` is the protection group that was last reported to `CatchUp` as changed. It
     /// avoids repeating the report when the same batch arrives for several nodes in a row.
     #[inline]
-    fn handle_append(&self, from: Origin, append: Append, woken: &mut Option<PgId>) {
+    fn handle_append(&self, from: SenderId, append: Append, woken: &mut Option<PgId>) {
         let Some((slot, mut core)) = self.segment_mut(append.to.segment) else {
             return self.handle_message_without_segment(from, Message::Append(append));
         };
@@ -168,7 +168,7 @@ impl<S: Storage> Shard<S> {
         self.process_outputs(slot, &mut core);
     }
 
-    pub(super) fn handle_message(&self, from: Origin, message: Message) {
+    pub(super) fn handle_message(&self, from: SenderId, message: Message) {
         self.unlock_reserve_if_requested(&message);
         let Some((slot, mut core)) = self.segment_mut(message.address().segment) else {
             return self.handle_message_without_segment(from, message);
@@ -193,7 +193,7 @@ impl<S: Storage> Shard<S> {
     }
 
     #[cold]
-    fn handle_message_without_segment(&self, from: Origin, message: Message) {
+    fn handle_message_without_segment(&self, from: SenderId, message: Message) {
         let to = message.address();
         match message {
             Message::SegmentLookup(ask) => self.send_segment_info(from, ask),
@@ -214,14 +214,14 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    fn reject_unknown_segment(&self, from: Origin, to: Address) {
+    fn reject_unknown_segment(&self, from: SenderId, to: Address) {
         let refused = Rejected { from: to, request: RequestId::new(0), reason: RejectReason::UnknownSegment };
         self.outgoing.borrow_mut().push(from, Message::Rejected(refused));
     }
 
     /// Creates a segment on the node named in its membership. The segment becomes active, and the request gets its
     /// response, only once the segment's state is durable.
-    fn create_segment(&self, from: Origin, create: CreateSegment) {
+    fn create_segment(&self, from: SenderId, create: CreateSegment) {
         let segment = create.to.segment;
         let mut creating = self.writes.pending_creations.borrow_mut();
         if let Some(creation) = creating.iter_mut().find(|creation| creation.create.to.segment == segment) {

@@ -8,8 +8,8 @@ use redoubt_crash_sim::CrashSimStorage;
 use redoubt_node::{Shard, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, Member, Membership, Message, NodeId, Origin, RequestId, SegmentId, StatusRequest,
-    TruncationHistory, VolumeId, WriteHistory, Zone,
+    Address, CreateSegment, Member, Membership, Message, NodeId, RequestId, SegmentId, SenderId,
+    StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
 };
 
 use crate::nodes::CollectingOutbound;
@@ -27,7 +27,7 @@ fn run_and_kill(storage: &CrashSimStorage, batches: Vec<Vec<Message>>) -> Vec<Me
     };
     let mut running = pin!(shard.expect("it starts").run());
     for batch in batches {
-        batch.into_iter().for_each(|message| handle.send(Origin::new(1), message));
+        batch.into_iter().for_each(|message| handle.send(SenderId::new(1), message));
         assert!((0..300).all(|_| poll_once(running.as_mut()).is_pending()));
     }
     storage.kill(0);

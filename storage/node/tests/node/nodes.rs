@@ -21,8 +21,8 @@ use redoubt_page::{
 };
 use redoubt_protocol::{
     Address, Append, BatchBuilder, CreateSegment, Epochs, FillSource, GapFill, ImageRequest, Images, Member,
-    Membership, Message, NodeId, Origin, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch,
-    RequestId, Seal, SegmentId, StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
+    Membership, Message, NodeId, PageImages, RangeReplyFormat, ReadPage, ReadRange, RecordBatch, RequestId,
+    Seal, SegmentId, SenderId, StatusRequest, TruncationHistory, VolumeId, WriteHistory, Zone,
 };
 
 use crate::poll::{expect_ready, poll_once};
@@ -30,8 +30,8 @@ use crate::poll::{expect_ready, poll_once};
 /// How many nodes there are.
 pub const NODES: u16 = 6;
 const PG: PgId = PgId::new(0);
-const WRITER: Origin = Origin::new(1);
-const OLD_RELEASE_READER: Origin = Origin::new(2);
+const WRITER: SenderId = SenderId::new(1);
+const OLD_RELEASE_READER: SenderId = SenderId::new(2);
 
 type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 
@@ -39,11 +39,11 @@ type ShardFuture = Pin<Box<dyn Future<Output = Result<(), ShardError>>>>;
 pub struct CollectingOutbound(pub Rc<RefCell<Vec<Message>>>);
 
 impl Outbound for CollectingOutbound {
-    fn deliver(&self, _to: Origin, messages: &mut Vec<Message>) {
+    fn deliver(&self, _to: SenderId, messages: &mut Vec<Message>) {
         self.0.borrow_mut().append(messages);
     }
 
-    fn supports_page_parts(&self, to: Origin) -> bool {
+    fn supports_page_parts(&self, to: SenderId) -> bool {
         to != OLD_RELEASE_READER
     }
 }

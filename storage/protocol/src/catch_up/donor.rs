@@ -7,7 +7,7 @@ use redoubt_page::{Lsn, PageId, PgId};
 
 use super::{CatchUpAction, RETRY_MS};
 use crate::backoff::Backoff;
-use crate::ids::{Origin, SegmentId};
+use crate::ids::{SegmentId, SenderId};
 use crate::message::{Address, Images};
 
 /// An outgoing transfer ends when its receiver has sent no request for this long. That is long enough to survive one
@@ -41,10 +41,10 @@ enum DonorState {
     Waiting,
     /// The donor is reading the requested pages as of `at`. Further requests are dropped, because this response serves
     /// them too.
-    Reading { at: Lsn, to: Origin, first_page: PageId },
+    Reading { at: Lsn, to: SenderId, first_page: PageId },
     /// The donor has sent a message, and is prefetching the pages for the next one as of `at`. The newest request is
     /// served afterwards.
-    ReadingAhead { at: Lsn, queued: Option<(Origin, Images)> },
+    ReadingAhead { at: Lsn, queued: Option<(SenderId, Images)> },
 }
 
 #[derive(Debug)]
@@ -57,9 +57,9 @@ struct OutgoingTransfer {
     /// The first page that the receiver requested at the current read point.
     first_page: PageId,
     /// The destination and the first page of the last message sent.
-    last_sent: Option<(Origin, PageId)>,
+    last_sent: Option<(SenderId, PageId)>,
     /// The backoff for resending the last message, which may still be in flight. It counts the receiver's repeated
-    /// requests (rule 30).
+    /// requests (README, rule 30).
     resend_backoff: Backoff,
 }
 
@@ -79,7 +79,7 @@ impl Donor {
     pub(super) fn on_request(
         &mut self,
         now_ms: u64,
-        to: Origin,
+        to: SenderId,
         request: Images,
         actions: &mut Vec<CatchUpAction>,
     ) {
@@ -175,14 +175,14 @@ impl OutgoingTransfer {
 
     /// Whether to respond to a page request. Repeats of a request are served with increasing backoff. A request for the
     /// first pages is always served, because the receiver may have ignored them when they arrived.
-    fn should_serve(&mut self, to: Origin, first_page: PageId) -> bool {
+    fn should_serve(&mut self, to: SenderId, first_page: PageId) -> bool {
         if self.last_sent.take_if(|sent| *sent != (to, first_page)).is_some() {
             self.resend_backoff.on_response();
         }
         self.last_sent.is_none() || first_page <= self.first_page || self.resend_backoff.on_tick()
     }
 
-    fn serve(&mut self, to: Origin, request: Images, actions: &mut Vec<CatchUpAction>) {
+    fn serve(&mut self, to: SenderId, request: Images, actions: &mut Vec<CatchUpAction>) {
         self.state = DonorState::Reading { at: request.read_point, to, first_page: request.first_page };
         actions.push(CatchUpAction::ServePages { to, request });
     }

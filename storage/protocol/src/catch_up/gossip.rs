@@ -9,7 +9,7 @@ use redoubt_page::{Lsn, PgId};
 
 use super::{CATCH_UP_TICK_MS, CatchUpAction, LocalSegments, Route, invite_donors, route_to_peer};
 use crate::backoff::Backoff;
-use crate::ids::{Origin, SegmentId};
+use crate::ids::{SegmentId, SenderId};
 use crate::message::{Address, Message};
 use crate::segment::SegmentCore;
 
@@ -188,7 +188,7 @@ impl RecordRequest {
 }
 
 /// Selects a connected peer in another shard by round-robin index.
-pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(Origin, Address)> {
+pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> Option<(SenderId, Address)> {
     let own = core.control_state().address;
     let mut connected = Vec::new();
     for member in

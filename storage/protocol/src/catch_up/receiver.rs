@@ -8,7 +8,7 @@ use core::ops::Range;
 use redoubt_page::{Lsn, PageId};
 
 use super::sources::{DonorRange, DonorRanges, RetryLimit};
-use crate::ids::{ControlToken, Origin, SegmentId};
+use crate::ids::{ControlToken, SegmentId, SenderId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::{Address, Epochs, FillSource, ImageRequest, Images};
 
@@ -98,7 +98,7 @@ struct IncomingTransfer {
     donors: DonorRanges,
     has_invited_donors: bool,
     /// The sender of the most recent pages, to which the result is acknowledged.
-    sender: Origin,
+    sender: SenderId,
     /// The number of messages that have arrived but are not staged yet.
     unstaged_messages: u32,
     /// The number of page numbers that the accepted messages cover. It is counted independently of the donors' ranges,
@@ -139,7 +139,12 @@ impl TransferReceiver {
     }
 
     /// Handles a message with pages that the segment has validated.
-    pub(crate) fn on_pages(&mut self, own: &ReceivingSegment, from: Origin, message: &Images) -> PagesAction {
+    pub(crate) fn on_pages(
+        &mut self,
+        own: &ReceivingSegment,
+        from: SenderId,
+        message: &Images,
+    ) -> PagesAction {
         let is_first = message.first_page.get() == own.pages.start;
         // A first message that starts at SCL is an unsolicited offer, not a response to a page request.
         if !is_first
@@ -178,7 +183,7 @@ impl TransferReceiver {
     ///
     /// An offer from a new peer shows that the peer has all records up to the target, so it can become a donor. An
     /// offer from a current donor means that it can no longer serve the target.
-    fn handle_additional_offer(&mut self, from: Origin, offer: &Images) -> bool {
+    fn handle_additional_offer(&mut self, from: SenderId, offer: &Images) -> bool {
         let retry_limit = self.retry_limit;
         let is_shared = |t: &&mut IncomingTransfer| {
             t.has_invited_donors
@@ -222,12 +227,12 @@ impl TransferReceiver {
 
     /// Returns the page requests that are due. Each comes with the connection handle on which its donor's last message
     /// arrived.
-    pub(crate) fn take_requests(&mut self, own: &ReceivingSegment) -> Vec<(Origin, ImageRequest)> {
+    pub(crate) fn take_requests(&mut self, own: &ReceivingSegment) -> Vec<(SenderId, ImageRequest)> {
         let Some(transfer) = self.transfer.as_mut().filter(|t| t.can_request_more()) else {
             return Vec::new();
         };
         let due = transfer.donors.take_due_donors();
-        // Limit retries of the first message: a donor serves every one, which would fill a slow link (rule 30).
+        // Limit retries of the first message: a donor serves every one, which would fill a slow link (README, rule 30).
         let may_ask =
             |source: &&DonorRange| source.pages.start > own.pages.start || source.timeout_count <= 1;
         let request = |source: &DonorRange| {
@@ -312,7 +317,7 @@ impl TransferReceiver {
     }
 
     /// Ends a transfer whose commit is durable. Returns its target and the sender to acknowledge.
-    pub(crate) fn take_committed_transfer(&mut self) -> Option<(TransferTarget, Origin)> {
+    pub(crate) fn take_committed_transfer(&mut self) -> Option<(TransferTarget, SenderId)> {
         let done = self.transfer.take_if(|transfer| transfer.state == ReceiverState::Committed)?;
         self.retry_limit = RetryLimit::default();
         Some((done.target, done.sender))
@@ -336,7 +341,7 @@ impl TransferReceiver {
 }
 
 impl IncomingTransfer {
-    fn new(offer: &Images, from: Origin, pages: Range<u64>) -> Self {
+    fn new(offer: &Images, from: SenderId, pages: Range<u64>) -> Self {
         Self {
             state: ReceiverState::Requesting,
             target: TransferTarget { read_point: offer.read_point, pg_tail: offer.pg_tail },
@@ -365,7 +370,7 @@ impl IncomingTransfer {
                 == (message.source, message.read_point, message.pg_tail, message.changed_after)
     }
 
-    fn accept(&mut self, own: &ReceivingSegment, from: Origin, message: &Images) -> PagesAction {
+    fn accept(&mut self, own: &ReceivingSegment, from: SenderId, message: &Images) -> PagesAction {
         let sent = message.first_page.get()..message.next_page.map_or(own.pages.end, PageId::get);
         // A message that was not expected is a duplicate.
         let Some(pages) = self.donors.on_pages(message.from, from, sent) else { return PagesAction::Ignore };
@@ -444,8 +449,8 @@ mod tests {
             next_page: next_page.map(PageId::new),
             images: PageImages::StoredForm(Vec::new()),
         };
-        let mut transfer = IncomingTransfer::new(&message, Origin::new(1), 0..100);
-        transfer.accept(&own, Origin::new(1), &message);
+        let mut transfer = IncomingTransfer::new(&message, SenderId::new(1), 0..100);
+        transfer.accept(&own, SenderId::new(1), &message);
         TransferReceiver { transfer: Some(transfer), ..TransferReceiver::default() }
             .begin_commit(&own, ControlToken::new(1));
     }

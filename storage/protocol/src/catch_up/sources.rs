@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::ids::{Origin, SegmentId};
+use crate::ids::{SegmentId, SenderId};
 
 /// How many consecutive page requests to the only donor segment may time out before another donor is sought.
 const MAX_SOLE_DONOR_TIMEOUTS: u32 = 4;
@@ -17,7 +17,7 @@ const MAX_LIMIT_DOUBLINGS: u32 = 16;
 const MIN_RANGE_PAGES: u64 = 256;
 
 /// The number of page requests to a donor segment that may time out. The limit persists across transfers, and doubles
-/// whenever a donor responds after exceeding it (rule 30).
+/// whenever a donor responds after exceeding it (README, rule 30).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RetryLimit {
     doublings: u32,
@@ -40,7 +40,7 @@ impl RetryLimit {
 #[derive(Clone, Debug)]
 pub(super) struct DonorRange {
     pub(super) segment: SegmentId,
-    pub(super) connection: Origin,
+    pub(super) connection: SenderId,
     /// The pages that this donor has yet to send.
     pub(super) pages: Range<u64>,
     is_requested: bool,
@@ -56,7 +56,7 @@ pub(super) struct DonorRanges {
 }
 
 impl DonorRanges {
-    pub(super) fn new(segment: SegmentId, connection: Origin, pages: Range<u64>) -> Self {
+    pub(super) fn new(segment: SegmentId, connection: SenderId, pages: Range<u64>) -> Self {
         let min_range_pages = (page_count(&pages) / 16).clamp(1, MIN_RANGE_PAGES);
         let first = DonorRange { segment, connection, pages, is_requested: true, timeout_count: 0 };
         Self { donors: alloc::vec![first], unassigned_ranges: Vec::new(), min_range_pages }
@@ -70,7 +70,7 @@ impl DonorRanges {
         self.donors.iter().any(|source| source.segment == segment)
     }
 
-    pub(super) fn add(&mut self, segment: SegmentId, connection: Origin) {
+    pub(super) fn add(&mut self, segment: SegmentId, connection: SenderId) {
         self.donors.push(DonorRange {
             segment,
             connection,
@@ -89,7 +89,7 @@ impl DonorRanges {
     pub(super) fn on_pages(
         &mut self,
         segment: SegmentId,
-        origin: Origin,
+        origin: SenderId,
         sent: Range<u64>,
     ) -> Option<Range<u64>> {
         let is_next =

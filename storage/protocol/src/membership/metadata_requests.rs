@@ -1,6 +1,6 @@
 //! The metadata store requests of a membership change. Any request may fail and still take effect, even much later.
 //!
-//! A membership is published in four steps (rule 22): read the group's revision, check the volume epoch,
+//! A membership is published in four steps (README, rule 22): read the group's revision, check the volume epoch,
 //! compare-and-set, and check the epoch again. The first check prevents a deposed writer from overwriting its
 //! successor's membership. The second proves that every later recovery will read this membership, because a recovery
 //! acquires its epoch first.

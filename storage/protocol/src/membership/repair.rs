@@ -80,7 +80,7 @@ impl MembershipCore {
     /// Assesses a group's health from its segments' reports to a recovery. Returns `None` if the recovery need not or
     /// may not repair the group.
     ///
-    /// Segments that are merely unresponsive do not justify a repair (rule 21). The responding ones may be those that
+    /// Segments that are merely unresponsive do not justify a repair (README, rule 21). The responding ones may be those that
     /// an earlier repair abandoned, and the metadata store may have lost that repair.
     fn assess_reports(&self, pg: PgId, group: &GroupReports) -> Option<GroupHealth> {
         let available_segments: Vec<_> =
@@ -100,7 +100,7 @@ impl MembershipCore {
             && write.is_satisfied(|segment| {
                 available_segments.contains(&segment) || abandoned_segments.contains(&segment)
             });
-        // The recovery copies the records above this to a write quorum before any new segment can join (rule 8).
+        // The recovery copies the records above this to a write quorum before any new segment can join (README, rule 8).
         let join_lsn = voting_reports(group, self.bugs).map(|report| report.chain_base).max()?;
         let voting_segments = voting_reports(group, self.bugs).map(|report| report.from.segment).collect();
         is_due.then_some(GroupHealth { available_segments, voting_segments, abandoned_segments, join_lsn })
@@ -200,7 +200,7 @@ impl MembershipCore {
         (is_readable && pair.write.is_satisfied(will_serve)).then_some(moves)
     }
 
-    /// Advances a repair: creates the new segments, then publishes the membership (rule 13).
+    /// Advances a repair: creates the new segments, then publishes the membership (README, rule 13).
     fn step_repair(&mut self, pg: PgId, change: &mut Change) -> RepairProgress {
         let ChangeKind::Repair(repair) = &change.kind else { return RepairProgress::Abandoned };
         let target = Arc::clone(&repair.target);

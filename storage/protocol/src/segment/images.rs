@@ -13,14 +13,14 @@ use redoubt_page::PageId;
 
 impl SegmentCore {
     /// Offers a peer all pages with records above `above`, when the log no longer has the records that it requested.
-    /// `epochs` are those under which its request was accepted (rule 7).
-    pub fn offer_images(&mut self, to: Origin, peer: Address, epochs: Epochs, above: Lsn) {
+    /// `epochs` are those under which its request was accepted (README, rule 7).
+    pub fn offer_images(&mut self, to: SenderId, peer: Address, epochs: Epochs, above: Lsn) {
         self.offer_transfer(to, peer.segment, epochs, FillSource::Peer, above);
     }
 
     fn offer_transfer(
         &mut self,
-        to: Origin,
+        to: SenderId,
         from: SegmentId,
         epochs: Epochs,
         source: FillSource,
@@ -50,7 +50,7 @@ impl SegmentCore {
         self.serve_images(to, &ask);
     }
 
-    fn serve_images(&mut self, to: Origin, ask: &ImageRequest) {
+    fn serve_images(&mut self, to: SenderId, ask: &ImageRequest) {
         let response = Images {
             to: Address { pg: self.durable_control.address.pg, segment: ask.from },
             from: self.durable_control.address.segment,
@@ -68,7 +68,7 @@ impl SegmentCore {
 
     /// Continues a transfer from the peer's position, or restarts it if page versions as old as the requested LSN may
     /// be gone.
-    pub(super) fn on_image_request(&mut self, from: Origin, ask: &ImageRequest) {
+    pub(super) fn on_image_request(&mut self, from: SenderId, ask: &ImageRequest) {
         if let Err(reason) = self.check_gap_fill_epochs(ask.epochs, ask.source) {
             return self.reject(from, RequestId::new(0), reason);
         }
@@ -87,7 +87,7 @@ impl SegmentCore {
     }
 
     /// Handles page images that replace missing records.
-    pub(super) fn on_images(&mut self, from: Origin, message: Images) {
+    pub(super) fn on_images(&mut self, from: SenderId, message: Images) {
         if let Err(reason) = self.check_gap_fill_epochs(message.epochs, message.source) {
             return self.reject(from, RequestId::new(0), reason);
         }
@@ -242,9 +242,9 @@ impl SegmentCore {
     /// Handles expiry of the page transfer's retry timer, and returns the requests to resend. If a recovery relays the
     /// pages, each request comes with that recovery's connection handle. Otherwise it goes directly to the donor
     /// segment.
-    pub(crate) fn retry_image_requests(&mut self) -> Vec<(Option<Origin>, ImageRequest)> {
+    pub(crate) fn retry_image_requests(&mut self) -> Vec<(Option<SenderId>, ImageRequest)> {
         self.transfer_receiver.on_timeout();
-        let routed = |(origin, ask): (Origin, ImageRequest)| {
+        let routed = |(origin, ask): (SenderId, ImageRequest)| {
             ((ask.source == FillSource::Recovery).then_some(origin), ask)
         };
         let own = self.receiving_segment();

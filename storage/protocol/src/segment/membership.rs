@@ -12,7 +12,7 @@ impl WriteMembership {
 
 impl SegmentCore {
     /// Whether the segment has been removed from its group. It then never serves anything again, and its node need not
-    /// keep its records. It still reports the membership that removed it (rule 24).
+    /// keep its records. It still reports the membership that removed it (README, rule 24).
     pub fn is_retired(&self) -> bool {
         self.durable_control.join_lsn().is_none()
     }
@@ -39,7 +39,7 @@ impl SegmentCore {
         })
     }
 
-    /// Marks a replacement segment as joined once it has everything that was durable when it was added (rule 8).
+    /// Marks a replacement segment as joined once it has everything that was durable when it was added (README, rule 8).
     ///
     /// This is deferred during a recovery. More records may have become durable without the segment, and they are only
     /// known to be on a write quorum of its membership once the recovery's truncation history arrives.

@@ -9,7 +9,7 @@ use redoubt_page::{Lsn, VolumeEpoch};
 use crate::batch::RecordBatch;
 use crate::control::ControlState;
 use crate::history::TruncationHistory;
-use crate::ids::{ControlToken, Origin, PersistToken, RequestId};
+use crate::ids::{ControlToken, PersistToken, RequestId, SenderId};
 use crate::message::*;
 use crate::stored_page::StoredPage;
 
@@ -92,16 +92,16 @@ pub enum SegmentOutput {
     /// `PageReply`.
     ServePage {
         /// The driver's handle for the sender of the request.
-        to: Origin,
+        to: SenderId,
         /// The read request.
         read: ReadPage,
     },
     /// Read a range of records at or below SCL from the log and send them. The message must carry the epochs given
     /// here, not those in effect when the read finishes. Otherwise records that were truncated in the meantime could be
-    /// mistaken for valid ones (rule 7).
+    /// mistaken for valid ones (README, rule 7).
     ServeRecords {
         /// The driver's handle for the sender of the request.
-        to: Origin,
+        to: SenderId,
         /// The kind of requester, which determines the form of the response.
         requester: RecordRequester,
         /// The epochs in effect now.
@@ -118,7 +118,7 @@ pub enum SegmentOutput {
     /// this to `CatchUp` as `PagesRequested`, which pins the read point.
     ServeImages {
         /// The driver's handle for the sender of the request.
-        to: Origin,
+        to: SenderId,
         /// The message to send, without its pages and `next_page`.
         response: Images,
     },
@@ -145,7 +145,7 @@ pub enum SegmentOutput {
     /// Send a message.
     Send {
         /// The driver's handle for the recipient.
-        to: Origin,
+        to: SenderId,
         /// The message to send.
         message: Message,
     },
@@ -167,7 +167,7 @@ pub enum CompactOutput {
     /// Send an acknowledgement, as for [`SegmentOutput::Send`].
     Ack {
         /// The driver's handle for the recipient.
-        to: Origin,
+        to: SenderId,
         /// The acknowledgement to send.
         ack: AppendAck,
     },

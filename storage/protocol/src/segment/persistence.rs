@@ -4,7 +4,7 @@ use super::*;
 
 impl SegmentCore {
     #[inline(always)]
-    pub(super) fn persist_part(&mut self, from: Origin, part: RecordBatch) {
+    pub(super) fn persist_part(&mut self, from: SenderId, part: RecordBatch) {
         let token = self.allocate_token();
         // A recovery's copies are received under its promised epoch, which may be newer than that of the received
         // positions.
@@ -24,7 +24,7 @@ impl SegmentCore {
         }
     }
 
-    pub(super) fn persist_positions_only(&mut self, from: Origin) {
+    pub(super) fn persist_positions_only(&mut self, from: SenderId) {
         if self.received_positions == self.persisted_positions {
             return self.send_ack(from);
         }
@@ -56,7 +56,7 @@ impl SegmentCore {
     }
 
     /// Reports that every persist request up to and including `upto` is durable. Only now can their records advance
-    /// SCL, and only if no newer epoch was promised since they were received (rules 1 and 2).
+    /// SCL, and only if no newer epoch was promised since they were received (README, rules 1 and 2).
     pub fn on_persisted(&mut self, upto: PersistToken) {
         if self.health == Health::LogFailed {
             return;
@@ -109,7 +109,7 @@ impl SegmentCore {
     }
 
     #[inline(always)]
-    fn acknowledge_durable_records(&mut self, origin: Option<Origin>) {
+    fn acknowledge_durable_records(&mut self, origin: Option<SenderId>) {
         let moved = self.links.advance_scl(self.bugs.has(InjectedBug::SclOverGaps));
         if let Some(origin) = origin {
             self.send_ack(origin);

@@ -4,8 +4,8 @@ use super::*;
 
 impl SegmentCore {
     /// Handles a recovery's seal request: promises to reject older epochs, and responds with a report taken after that
-    /// promise is flushed (rules 3 and 4).
-    pub(super) fn on_seal(&mut self, from: Origin, mut seal: Seal) {
+    /// promise is flushed (README, rules 3 and 4).
+    pub(super) fn on_seal(&mut self, from: SenderId, mut seal: Seal) {
         if let Err(reason) = self.check_epoch_not_fenced(seal.volume_epoch) {
             return self.reject(from, seal.request, reason);
         }
@@ -34,7 +34,7 @@ impl SegmentCore {
     /// completed, which shows in that some group's read quorum lacks it. The next recovery then overwrites it with the
     /// older history that it starts from. Otherwise the valid records that it copies here would be rejected as
     /// truncated.
-    pub(super) fn on_write_history(&mut self, from: Origin, write: &WriteHistory) {
+    pub(super) fn on_write_history(&mut self, from: SenderId, write: &WriteHistory) {
         if let Err(reason) = self.check_history_write(write) {
             return self.reject(from, write.request, reason);
         }
@@ -71,14 +71,14 @@ impl SegmentCore {
     }
 
     /// Installs a membership if it is newer.
-    pub(super) fn on_write_membership(&mut self, from: Origin, write: &WriteMembership) {
+    pub(super) fn on_write_membership(&mut self, from: SenderId, write: &WriteMembership) {
         if let Err(reason) = self.check_recovery_epoch(write.volume_epoch) {
             return self.reject(from, write.request, reason);
         }
         if write.membership.epoch() > self.newest_control.membership_epoch() {
             if self.newest_control.join_lsn().is_none() && write.membership.member(write.to.segment).is_some()
             {
-                // A retired segment cannot rejoin, because its records may be gone (rule 24).
+                // A retired segment cannot rejoin, because its records may be gone (README, rule 24).
                 return self.reject(from, write.request, RejectReason::UnknownSegment);
             }
             self.newest_control.membership = Arc::clone(&write.membership);
@@ -93,7 +93,7 @@ impl SegmentCore {
 
     /// Handles a creation request for a segment that exists. It changes nothing, and gets a response once the segment's
     /// state is durable.
-    pub(super) fn on_duplicate_create(&mut self, from: Origin, create: &CreateSegment) {
+    pub(super) fn on_duplicate_create(&mut self, from: SenderId, create: &CreateSegment) {
         let same = create.volume == self.durable_control.volume
             && create.membership.member(create.to.segment)
                 == self.durable_control.membership.member(create.to.segment)
@@ -108,7 +108,7 @@ impl SegmentCore {
         self.persist_control(Some((from, create.request, ControlReply::Status)));
     }
 
-    pub(super) fn persist_control(&mut self, reply: Option<(Origin, RequestId, ControlReply)>) {
+    pub(super) fn persist_control(&mut self, reply: Option<(SenderId, RequestId, ControlReply)>) {
         let token = ControlToken::new(self.next_control_token);
         self.next_control_token += 1;
         let control = self.newest_control.clone();
@@ -118,7 +118,7 @@ impl SegmentCore {
     }
 
     /// Implements the injected bug `ReportBeforeSeal`.
-    fn report_before_seal(&mut self, from: Origin, seal: &Seal) {
+    fn report_before_seal(&mut self, from: SenderId, seal: &Seal) {
         let before = self.newest_control.clone();
         let mut report = self.seal_report(seal.request);
         report.volume_epoch = seal.volume_epoch;
@@ -184,7 +184,7 @@ impl SegmentCore {
 
     fn send_control_reply(
         &mut self,
-        from: Origin,
+        from: SenderId,
         request: RequestId,
         then: ControlReply,
         early_report: Option<SealReport>,

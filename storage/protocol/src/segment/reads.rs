@@ -7,7 +7,7 @@ const GAP_FILL_BYTES: u32 = 1024 * 1024;
 
 impl SegmentCore {
     /// Accepts a page read, or rejects it with a reason.
-    pub fn on_read(&mut self, from: Origin, read: ReadPage) {
+    pub fn on_read(&mut self, from: SenderId, read: ReadPage) {
         match self.check_page_read(&read) {
             Ok(()) => self.queue_output(SegmentOutput::ServePage { to: from, read }),
             Err(reason) => self.reject(from, read.request, reason),
@@ -48,7 +48,7 @@ impl SegmentCore {
         Ok(())
     }
 
-    /// Whether a page read can be served while a recovery is still running (rule 28). The page must not depend on any
+    /// Whether a page read can be served while a recovery is still running (README, rule 28). The page must not depend on any
     /// record above the group's recovered last record, because the recovery may still truncate those.
     fn can_serve_early_read(&self, read: &ReadPage) -> bool {
         let ControlState { history, history_writer_epoch, has_joined, .. } = &self.durable_control;
@@ -72,7 +72,7 @@ impl SegmentCore {
             .and(self.check_page_read(&ReadPage { page, ..range.first_read }))
     }
 
-    pub(super) fn on_fetch(&mut self, from: Origin, fetch: FetchRecords) {
+    pub(super) fn on_fetch(&mut self, from: SenderId, fetch: FetchRecords) {
         let scl = self.links.scl();
         let admitted = self
             .check_recovery_epoch(fetch.volume_epoch)
@@ -91,7 +91,7 @@ impl SegmentCore {
         }
     }
 
-    pub(super) fn on_gap_request(&mut self, from: Origin, ask: GapRequest) {
+    pub(super) fn on_gap_request(&mut self, from: SenderId, ask: GapRequest) {
         if let Some(notice) = self.retirement_notice(&ask) {
             return self.send(from, notice);
         }

@@ -18,35 +18,35 @@ impl SegmentCore {
         self.outputs.push_back(CompactOutput::Other(output.into()));
     }
 
-    pub(super) fn send(&mut self, to: Origin, message: Message) {
+    pub(super) fn send(&mut self, to: SenderId, message: Message) {
         self.queue_output(SegmentOutput::Send { to, message });
     }
 
     #[cold]
-    pub(super) fn reject(&mut self, to: Origin, request: RequestId, reason: RejectReason) {
+    pub(super) fn reject(&mut self, to: SenderId, request: RequestId, reason: RejectReason) {
         let from = self.durable_control.address;
         self.send(to, Message::Rejected(Rejected { from, request, reason }));
     }
 
     #[inline]
-    pub(super) fn send_ack(&mut self, to: Origin) {
+    pub(super) fn send_ack(&mut self, to: SenderId) {
         self.send_ack_with_scl(to, self.links.scl());
     }
 
     #[inline]
-    pub(super) fn send_ack_with_scl(&mut self, to: Origin, scl: Lsn) {
+    pub(super) fn send_ack_with_scl(&mut self, to: SenderId, scl: Lsn) {
         let from = self.durable_control.address;
         let volume_epoch = self.newest_control.volume_epoch;
         self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
     }
 
     /// Sends an acknowledgement with a fenced writer's epoch. Only used by an injected bug.
-    pub(super) fn send_ack_with_epoch(&mut self, volume_epoch: VolumeEpoch, to: Origin) {
+    pub(super) fn send_ack_with_epoch(&mut self, volume_epoch: VolumeEpoch, to: SenderId) {
         let (from, scl) = (self.durable_control.address, self.links.scl());
         self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
     }
 
-    pub(super) fn send_history_written(&mut self, to: Origin, request: RequestId) {
+    pub(super) fn send_history_written(&mut self, to: SenderId, request: RequestId) {
         let message = HistoryWritten {
             from: self.durable_control.address,
             request,
@@ -57,13 +57,13 @@ impl SegmentCore {
         self.send(to, Message::HistoryWritten(message));
     }
 
-    pub(super) fn send_membership_written(&mut self, to: Origin, request: RequestId) {
+    pub(super) fn send_membership_written(&mut self, to: SenderId, request: RequestId) {
         let from = self.durable_control.address;
         let membership_epoch = self.durable_control.membership_epoch();
         self.send(to, Message::MembershipWritten(MembershipWritten { from, request, membership_epoch }));
     }
 
-    pub(super) fn send_status(&mut self, to: Origin, request: RequestId) {
+    pub(super) fn send_status(&mut self, to: SenderId, request: RequestId) {
         let status = self.status(request);
         self.send(to, Message::Status(status));
     }

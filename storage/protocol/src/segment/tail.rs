@@ -28,7 +28,7 @@ pub(super) struct TailState {
     trimmable_lsn: Lsn,
     stall: Option<TailStall>,
     /// The driver's handle for the newest recovery. While that recovery runs, peers send pages only through it.
-    recovery_connection: Option<Origin>,
+    recovery_connection: Option<SenderId>,
 }
 
 /// A tail segment's LSNs at the time that it stalled, because it lacked either log space or records that its peers no
@@ -144,7 +144,7 @@ impl SegmentCore {
 
     /// Returns the requests that a tail segment sends in each gossip round. A request that comes with a connection
     /// handle is relayed by a recovery. The others go directly to the segment that they address.
-    pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<Origin>, Message)> {
+    pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
         self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_stalled());
         let turn = self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.advance(now_ms));
         if !self.must_query_full_segments() {
@@ -162,7 +162,7 @@ impl SegmentCore {
 
     /// Marks this tail segment as stalled. It is called when a peer offers pages, which means that the records that the
     /// segment lacks no longer exist.
-    pub(super) fn mark_tail_stalled(&mut self, from: Origin) {
+    pub(super) fn mark_tail_stalled(&mut self, from: SenderId) {
         if !self.is_tail_stalled() {
             self.tail_state.stall = Some(TailStall {
                 coalesced_lsn: self.coalesced_lsn,
@@ -182,7 +182,7 @@ impl SegmentCore {
                 .is_some_and(|stuck| matches!(stuck.substitution, SubstitutionState::Requesting { .. }))
     }
 
-    pub(super) fn track_recovery_sender(&mut self, from: Origin, message: &Message) {
+    pub(super) fn track_recovery_sender(&mut self, from: SenderId, message: &Message) {
         let epoch = match message {
             Message::Seal(seal) => seal.volume_epoch,
             Message::GapFill(GapFill { source: FillSource::Recovery, epochs, .. })
@@ -199,7 +199,7 @@ impl SegmentCore {
         membership.members().iter().map(|m| m.segment).filter(|segment| membership.is_full(*segment))
     }
 
-    fn request_all_pages(&self, turn: usize) -> Option<(Option<Origin>, Message)> {
+    fn request_all_pages(&self, turn: usize) -> Option<(Option<SenderId>, Message)> {
         if self.is_receiving_pages() {
             return None;
         }

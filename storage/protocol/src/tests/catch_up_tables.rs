@@ -13,13 +13,13 @@ use super::segment_harness::{
 use super::{lsn, six_members};
 use crate::catch_up::{CatchUp, CatchUpAction, CatchUpEvent, LocalSegments, Route, TransferId};
 use crate::control::ControlState;
-use crate::ids::{ControlToken, NodeId, Origin, SegmentId};
+use crate::ids::{ControlToken, NodeId, SegmentId, SenderId};
 use crate::message::*;
 use crate::segment::{RestorePoint, SegmentCore};
 use crate::stored_page::PageImages;
 
 const PG: PgId = PgId::new(0);
-const LOCAL_SENDER: Origin = Origin::new(9);
+const LOCAL_SENDER: SenderId = SenderId::new(9);
 
 /// A mock shard with some segments of a group of six. Each is on the node with its own number, and the first is
 /// segment 1.
@@ -39,7 +39,7 @@ impl LocalSegments for Shard {
 
     fn route(&self, node: NodeId, _: PgId) -> Option<Route> {
         match node.get() {
-            _ if self.is_connected => Some(Route::Remote(Origin::new(node.get().into()))),
+            _ if self.is_connected => Some(Route::Remote(SenderId::new(node.get().into()))),
             1..=3 => Some(Route::Local(LOCAL_SENDER)),
             _ => None,
         }

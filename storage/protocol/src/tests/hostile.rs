@@ -13,7 +13,7 @@ use crate::bytes::SharedBytes;
 use crate::control::ControlState;
 use crate::geometry::{Membership, VolumeGeometry};
 use crate::history::{TruncatedRange, TruncationHistory};
-use crate::ids::{ControlToken, Origin, PersistToken, RequestId, SegmentId, VolumeId};
+use crate::ids::{ControlToken, PersistToken, RequestId, SegmentId, SenderId, VolumeId};
 use crate::message::*;
 use crate::rejection::RejectReason;
 use crate::segment::{RestorePoint, SegmentCore, SegmentOutput};
@@ -285,7 +285,7 @@ fn a_segment_survives_arbitrary_messages() {
         let (mut logged, mut stored) = (PersistToken::new(0), ControlToken::new(0));
         let (mut committing, mut is_staged) = (None, false);
         for _ in 0..120 {
-            core.on_message(Origin::new(rng.random_below(3) as u64), any_request(&mut rng, &core));
+            core.on_message(SenderId::new(rng.random_below(3) as u64), any_request(&mut rng, &core));
             while let Some(output) = core.poll_output() {
                 match output {
                     SegmentOutput::PersistRecords { token, .. } => logged = token,

@@ -10,12 +10,12 @@ use crate::batch::RecordBatch;
 use crate::control::ControlState;
 use crate::geometry::Membership;
 use crate::history::TruncationHistory;
-use crate::ids::{ControlToken, Origin, PersistToken, RequestId, SegmentId, VolumeId};
+use crate::ids::{ControlToken, PersistToken, RequestId, SegmentId, SenderId, VolumeId};
 use crate::message::*;
 use crate::segment::{RestorePoint, SegmentCore, SegmentOutput};
 
-pub(super) const WRITER: Origin = Origin::new(1);
-pub(super) const OTHER_SENDER: Origin = Origin::new(2);
+pub(super) const WRITER: SenderId = SenderId::new(1);
+pub(super) const OTHER_SENDER: SenderId = SenderId::new(2);
 pub(super) const REQUEST: RequestId = RequestId::new(40);
 
 pub(super) fn address() -> Address {

@@ -14,7 +14,7 @@ use crate::bytes::SharedBytes;
 use crate::control::ControlState;
 use crate::geometry::{Membership, VolumeGeometry};
 use crate::history::TruncationHistory;
-use crate::ids::{Origin, PersistToken, RequestId, VolumeId};
+use crate::ids::{PersistToken, RequestId, SenderId, VolumeId};
 use crate::injected_bugs::InjectedBug;
 use crate::message::*;
 use crate::recovery_decision::DecisionError;
@@ -37,15 +37,15 @@ pub(crate) enum Participant {
 }
 
 impl Participant {
-    pub(crate) fn sender_handle(self) -> Origin {
-        Origin::new(match self {
+    pub(crate) fn sender_handle(self) -> SenderId {
+        SenderId::new(match self {
             Participant::Segment(at) => at as u64,
             Participant::Writer(at) => 1_000_000 + at as u64,
             Participant::Recovery(at) => 2_000_000 + at as u64,
         })
     }
 
-    fn from_sender_handle(origin: Origin) -> Participant {
+    fn from_sender_handle(origin: SenderId) -> Participant {
         let raw = origin.get();
         match raw / 1_000_000 {
             0 => Participant::Segment(raw as usize),

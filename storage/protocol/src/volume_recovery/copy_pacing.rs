@@ -1,4 +1,4 @@
-//! Paces the records that a recovery copies to one segment (rule 30).
+//! Paces the records that a recovery copies to one segment (README, rule 30).
 
 use crate::backoff::Backoff;
 use crate::ids::RequestId;

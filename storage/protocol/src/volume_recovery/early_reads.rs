@@ -1,4 +1,4 @@
-//! Serving reads while a recovery lacks a write quorum (rule 28).
+//! Serving reads while a recovery lacks a write quorum (README, rule 28).
 //!
 //! A read quorum is enough for the recovery decision. The recovery copies the records that it found to that entire
 //! quorum, so that any write quorum seen by a later recovery has them too, and installs the base history. It truncates

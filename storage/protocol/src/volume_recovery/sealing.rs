@@ -71,7 +71,7 @@ impl RecoveryCore {
         self.is_paused = is_held;
     }
 
-    /// Completes the sealing phase if every group allows it (rule 23). Returns whether it is complete.
+    /// Completes the sealing phase if every group allows it (README, rule 23). Returns whether it is complete.
     pub(super) fn try_end_sealing(&mut self) -> bool {
         if !self.is_sealed {
             match self.newer_membership() {
@@ -80,7 +80,7 @@ impl RecoveryCore {
                     || !self.has_all_groups()
                     || self.groups_without_quorum().next().is_some() => {}
                 // Decide again from write quorums, which include any record that an earlier recovery has served to
-                // reads (rule 28).
+                // reads (README, rule 28).
                 None => {
                     self.is_sealed =
                         self.is_serving_early_reads || self.decide(RequiredSealQuorum::WriteQuorum)

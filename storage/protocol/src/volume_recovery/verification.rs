@@ -1,5 +1,5 @@
-//! Verifies two things that a recovery does not trust the metadata store for: that its epoch is unique (rule 25), and
-//! that it has every group (rule 27).
+//! Verifies two things that a recovery does not trust the metadata store for: that its epoch is unique (README, rule 25), and
+//! that it has every group (README, rule 27).
 
 use super::*;
 use crate::ids::{NodeId, Zone};

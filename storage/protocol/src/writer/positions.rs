@@ -86,7 +86,7 @@ impl WriterCore {
     }
 
     /// The group's last record at or below the current VDL. It can be used with any read point up to that VDL. So
-    /// obtain it *after* the read point, never before (rule 14).
+    /// obtain it *after* the read point, never before (README, rule 14).
     pub fn pg_tail(&self, pg: PgId) -> Option<Lsn> {
         self.groups.get(pg.get() as usize).map(Group::tail_lsn)
     }
@@ -113,7 +113,7 @@ impl WriterCore {
         self.segments(pg).filter(move |s| s.is_ready && s.scl >= needed).map(|s| s.segment)
     }
 
-    /// Whether a member accepts records, and has everything that was durable when it joined (rule 8).
+    /// Whether a member accepts records, and has everything that was durable when it joined (README, rule 8).
     pub(crate) fn has_joined(&self, pg: PgId, member: &Member) -> bool {
         let durable = self.pg_tail(pg).map(|tail| (self.vdl, tail));
         self.segments(pg).any(|s| {

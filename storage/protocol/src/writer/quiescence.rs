@@ -1,4 +1,4 @@
-//! Quiescence: the writer sends nothing to idle groups (rule 29).
+//! Quiescence: the writer sends nothing to idle groups (README, rule 29).
 //!
 //! A segment does not need a VDL or a read floor above its group's last record. Once every connected segment has
 //! confirmed both, the group is *quiescent*, and ticks skip it until it gets a record, a connection, a membership or a

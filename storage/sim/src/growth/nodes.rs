@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, ControlState, CreateSegment, GapFill, Message, NodeId, Origin, ReadPage, RecordBatch,
-    RecordRequester, Records, RejectReason, Rejected, RequestId, RestorePoint, SegmentCore,
-    SegmentLayoutInfo, SegmentLookupReply, SegmentOutput,
+    Address, ControlState, CreateSegment, GapFill, Message, NodeId, ReadPage, RecordBatch, RecordRequester,
+    Records, RejectReason, Rejected, RequestId, RestorePoint, SegmentCore, SegmentLayoutInfo,
+    SegmentLookupReply, SegmentOutput, SenderId,
 };
 
 use crate::rng::Rng;
@@ -29,10 +29,10 @@ impl Node {
     /// Handles a message and returns the responses.
     pub(super) fn handle_message(
         &mut self,
-        from: Origin,
+        from: SenderId,
         message: Message,
         bugs: SimBugs,
-    ) -> Vec<(Origin, Message)> {
+    ) -> Vec<(SenderId, Message)> {
         let to = message.address();
         match &message {
             Message::SegmentLookup(ask) => {
@@ -95,7 +95,7 @@ impl Segment {
         Some(self.records.range(..=read.read_point).next_back().map_or(Lsn::ZERO, |(lsn, _)| *lsn))
     }
 
-    fn process_outputs(&mut self) -> Vec<(Origin, Message)> {
+    fn process_outputs(&mut self) -> Vec<(SenderId, Message)> {
         let mut sent = Vec::new();
         while let Some(output) = self.core.poll_output() {
             match output {
