@@ -43,7 +43,8 @@ pub(super) fn with_analyzed_query<T>(
 }
 
 /// Applies `rewrite` to the join tree of each statement, and compares the result's shape with the expected one, such as
-/// `(a Left b), c`. In a statement, `$a`, `$b` and `$c` stand for tables with the unique key `id` and the columns `x` and `y`.
+/// `(a Left b), c`. In a statement, `$a`, `$b` and `$c` stand for tables with the unique key `id` and the
+/// columns `x` and `y`.
 pub(super) fn check_join_trees(
     cases: &[(&str, &str)],
     rewrite: impl Fn(&mut Builder<'_>, &mut Query, JoinTree) -> PgResult<JoinTree>,

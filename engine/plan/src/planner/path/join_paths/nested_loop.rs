@@ -79,9 +79,12 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a path has a low row estimate that is unreliable, such as that of a join or subquery.
     fn has_unreliable_low_estimate(&self, path: &Path) -> bool {
+        let is_scalar_function = |range: usize| {
+            scalar_function_call(&self.query.rtable[self.builder.local_range_indexes[range]]).is_some()
+        };
         path.rows < LOW_ROW_ESTIMATE
             && !self.is_table_scan(path)
-            && !matches!(path.kind, PathKind::Function { range, .. } if scalar_function_call(&self.query.rtable[self.builder.local_range_indexes[range]]).is_some())
+            && !matches!(path.kind, PathKind::Function { range, .. } if is_scalar_function(range))
     }
 
     fn try_nested_loop_path(
