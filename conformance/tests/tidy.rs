@@ -1,6 +1,8 @@
 //! Checks project rules that the compiler cannot: layering, file lengths, stored names, and paths mentioned in
 //! documents.
 
+#[path = "tidy/retired_names.rs"]
+mod retired_names;
 #[path = "tidy/stored_names.rs"]
 mod stored_names;
 

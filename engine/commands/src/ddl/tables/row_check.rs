@@ -1,7 +1,7 @@
 //! Validates a table's existing rows by running queries that search for a violation.
 
 use redoubt_analyze::query::Expr as Analyzed;
-use redoubt_analyze::{Params, analyze_statement, equal};
+use redoubt_analyze::{Params, equal};
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::PgProc;
@@ -11,7 +11,6 @@ use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
 use redoubt_statement::executor_choice::StatementOrigin;
 use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::with_analyze_context;
 use redoubt_statement::transaction::Transaction;
 
 /// Runs an internal query against the latest snapshot and returns up to `limit` rows. Names in the text must be
@@ -156,15 +155,13 @@ pub(crate) fn constraints_imply(
             })
     };
     let conditions = Vec::from_iter(&known);
-    let select = parse_internal_query("SELECT")?;
-    let (query, _) = with_analyze_context(scope, |context| analyze_statement(&select, context))?;
     scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
         parts.iter().try_fold(true, |all, part| {
             Ok(all
                 && match part {
                     // A CHECK passes when a comparison yields NULL, so no comparison proves IS NOT NULL.
                     Analyzed::IsNull { arg, negated: true, .. } => is_never_null(arg),
-                    _ => redoubt_plan::is_predicate_implied(query.clone(), &conditions, part, context)?,
+                    _ => redoubt_plan::is_predicate_implied(&conditions, part, context)?,
                 })
         })
     })

@@ -3,15 +3,14 @@
 use super::implication::implies;
 use crate::builder::Builder;
 use crate::metadata::PlannerContext;
-use redoubt_analyze::query::{Expr, Query};
+use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
 
-/// Whether `predicate` is true whenever all `conditions` are. The query does not affect the proof.
+/// Whether `predicate` is true whenever all `conditions` are.
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
 pub fn is_predicate_implied(
-    _query: Query,
     conditions: &[&Expr],
     predicate: &Expr,
     ctx: &PlannerContext<'_>,
