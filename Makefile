@@ -163,9 +163,9 @@ differential: build
 # A process for each seed: the servers that a test kills within its process keep their memory.
 durability:
 	@tools/install-client
-	cargo test --release --workspace --test forgetting --no-run
+	cargo test --release --workspace --test crashes --no-run
 	for ((seed = $(or $(SEED),8); SECONDS <= 60 * $(MINUTES); seed++)); do \
-	    DURABILITY_SEED=$$seed cargo test --quiet --release --workspace --test forgetting no_client; done
+	    DURABILITY_SEED=$$seed cargo test --quiet --release --workspace --test crashes no_client; done
 
 fuzz: build
 	@tools/install-client

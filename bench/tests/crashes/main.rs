@@ -36,7 +36,7 @@ fn options() -> EmbeddedOptions {
 
 #[test]
 fn acknowledged_rows_survive_the_loss_of_unflushed_writes() {
-    let (home, storage) = (scratch_dir("forgetting"), CrashSimStorage::new());
+    let (home, storage) = (scratch_dir("crashes"), CrashSimStorage::new());
     let made = EmbeddedCluster::create_on_storage(storage.clone(), options()).expect("a new volume");
     let mut running = InProcessServer::serve(&home, made, true, &[]);
     running.server.psql(CREATE_ACKED_TABLE_SQL);
