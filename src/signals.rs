@@ -118,7 +118,8 @@ pub(crate) fn allow_stop_while_starting() {
 }
 
 /// The environment variable through which a re-executed process learns that it was signalled to stop before the `exec`.
-/// It contains the PID, so that child processes, which inherit the variable, can tell that it does not apply to them.
+/// Child processes inherit the variable. It therefore contains the PID, so that they can tell that it does not apply to
+/// them.
 const STOPPING_PID_ENV_VAR: &str = "REDOUBT_STOPPING_PID";
 
 /// Forwards a received SIGINT or SIGTERM across a re-exec, so that the new program takes over this one's state and then

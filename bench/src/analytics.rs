@@ -37,8 +37,8 @@ pub struct Workload {
     pub generate: Box<DataGenerator>,
     /// The queries to time.
     pub queries: Vec<Query>,
-    /// A pgbench script that runs 500 times per second while the queries are timed for the last time. It must not
-    /// change any query result.
+    /// A pgbench script that runs 500 times per second during the final timed pass over the queries. It must not change
+    /// any query result.
     pub write_script: String,
     /// Whether the data is so large that the multi-process servers are skipped, because loading them would take most of
     /// the time.
@@ -73,9 +73,9 @@ pub struct QueryOutcome {
     pub refused: Option<String>,
 }
 
-/// Loads the data and runs all queries on each server in turn. The first server's results are the reference. If
-/// PostgreSQL does not take part, as for sizes that would take it too long, the runs with a forced executor are skipped
-/// too.
+/// Loads the data and runs all queries on each server in turn. The first server's results are the reference. PostgreSQL
+/// may be left out, for example when the data is so large that it would take too long. In that case the runs that force
+/// one of Redoubt's executors are skipped too.
 pub fn run(
     suite: &Suite,
     peers: &mut [TestedServer],

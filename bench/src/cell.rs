@@ -38,8 +38,8 @@ pub const HEADLINE_CELLS: [BenchmarkCase; 8] = [
     BenchmarkCase::with_prepared_protocol(Load::Sysbench("oltp_write_only"), 64),
 ];
 
-/// The benchmark cases that `--only contended` selects. TPC-B with 64 clients is the baseline for the case with
-/// `HIGH_CLIENT_COUNT` clients.
+/// The benchmark cases that `--only contended` selects. They include TPC-B with 64 clients, as the baseline against
+/// which the case with `HIGH_CLIENT_COUNT` clients is compared.
 const CONTENDED_CELLS: [BenchmarkCase; 6] = [
     BenchmarkCase::with_prepared_protocol(Load::Scripted("tpcc"), 8),
     BenchmarkCase::with_prepared_protocol(Load::Scripted("queue"), 8),

@@ -44,8 +44,8 @@ fn parse_columns(schema: &str) -> Vec<(String, String)> {
     schema.lines().filter(|line| line.contains("NOT NULL")).filter_map(column).collect()
 }
 
-/// Builds a query with its check. Most LIMIT clauses cut through tied rows, so the check compares a hash of all rows
-/// without the LIMIT.
+/// Builds a query together with a second query that checks its result. Most LIMIT clauses cut through tied rows, so the
+/// returned rows may vary. The check therefore compares a hash of all rows without the LIMIT.
 fn query_with_check(text: &str) -> Query {
     let check = |(whole, _)| format!("SELECT count(*), sum(hashtext(q::text)) FROM ({whole}) q");
     Query { text: text.into(), check_sql: text.rsplit_once(" LIMIT ").map(check) }

@@ -18,8 +18,8 @@ const MIB_PER_SCALE: u32 = 15;
 const TRANSACTIONS_PER_SECOND: u32 = 500;
 /// The node whose directory is deleted. It stores full segments.
 const LOST_NODE_ID: u64 = 1;
-/// The most log chunks, of 16 MiB each, that a node may have for its log to count as coalesced. It is what the
-/// `redoubt.log_lazy_size` set in `measure` retains, plus two.
+/// A node's log counts as coalesced (applied to page images) once it has at most this many chunks of 16 MiB. `measure`
+/// sets `redoubt.log_lazy_size` so that four chunks are retained, and this limit allows two more.
 const MAX_SETTLED_CHUNKS: u64 = 6;
 /// How often to poll the cluster status. More frequent polling would take CPU time from the repair.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -116,8 +116,8 @@ fn wait_for(dir: &Path, condition: impl Fn(&Value) -> bool) -> Result<(), String
     }
 }
 
-/// Whether the nodes have coalesced most of the loaded log. Until they have, that work would slow down both the copy
-/// and the repair.
+/// Whether the nodes have applied most of the log from the data load to their page images. Until they have, that work
+/// would slow down both the repair and the file copy that it is compared with.
 fn is_log_mostly_coalesced(status: &Value) -> bool {
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
     nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= MAX_SETTLED_CHUNKS))

@@ -12,8 +12,9 @@ use std::time::Duration;
 /// The width of the progress bar in characters.
 const BAR_WIDTH: usize = 30;
 
-/// Formats a progress line such as `[#####.....] 12 of 32, 3 min left`. Of the `done` measurements, `measured_now` took
-/// the `elapsed` time. The rest come from an earlier, interrupted run.
+/// Formats a progress line such as `[#####.....] 12 of 32, 3 min left`. `done` counts all finished measurements,
+/// including those of an earlier, interrupted run. `measured_now` counts only those of this run, which took the time
+/// `elapsed`.
 pub fn format_progress(done: usize, total: usize, measured_now: usize, elapsed: Duration) -> String {
     let filled = (BAR_WIDTH * done).checked_div(total).unwrap_or(BAR_WIDTH);
     let bar = format!("[{}{}]", "#".repeat(filled), ".".repeat(BAR_WIDTH - filled));

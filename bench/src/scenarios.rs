@@ -247,7 +247,8 @@ fn mean(values: &[f64]) -> f64 {
     values.iter().sum::<f64>() / values.len() as f64
 }
 
-/// Returns the percentage by which the mean rate `with` a feature is lower than `without` it.
+/// Returns the percentage by which a feature lowers the mean rate. `with` holds the rates measured with the feature,
+/// and `without` those measured without it.
 fn slowdown_percent(with: &[f64], without: &[f64]) -> f64 {
     100.0 - 100.0 * mean(with) / mean(without)
 }

@@ -147,8 +147,9 @@ impl SustainedResults {
         self.figures.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
     }
 
-    /// Returns the name of the server that this one is compared with: PostgreSQL with the same number of copies that
-    /// flush separately.
+    /// Returns the name of the PostgreSQL configuration that this Redoubt server is compared with. Embedded Redoubt is
+    /// compared with a single PostgreSQL, and multi-process Redoubt with PostgreSQL under quorum commit. Each pair has
+    /// the same number of separately flushed copies.
     fn baseline(&self) -> Option<&str> {
         match ServerKind::by_name(&self.server) {
             Some(ServerKind::Embedded) => Some(ServerKind::PgSingle.as_str()),

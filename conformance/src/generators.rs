@@ -68,9 +68,9 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Runs the first `cases` cases of a seed, and checks the integrity of the resulting data. Before that, it writes
-    /// to any tables that already exist in Redoubt's data directory. An error that ends the run early counts as a
-    /// difference.
+    /// Runs the first `cases` cases of a seed, and checks the integrity of the resulting data. Any tables that already
+    /// exist in Redoubt's data directory get test writes before the cases run. An error that ends the run early counts
+    /// as a difference between the servers.
     pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> ComparisonTally {
         let mut tally = ComparisonTally::default();
         match switches::set_batch_rows(servers, seed)
@@ -226,8 +226,8 @@ impl QueryWorkload<'_> {
         /// queries are meant to reuse.
         const QUERIES_PER_SETTINGS_CHANGE: usize = 10;
         const QUERIES_PER_AGEING: usize = 15;
-        /// SQL that resets the scratch tables. Their contents may differ between the servers, because whether a
-        /// statement on them fails with a multi-row subquery error depends on the plan.
+        /// SQL that resets the scratch tables, whose contents may have diverged between the servers. They can diverge
+        /// because the plan decides whether a statement fails on a subquery that returns several rows.
         const REFILL_SCRATCH_SQL: &str = "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
         DELETE FROM scratch_parts; INSERT INTO scratch_parts SELECT a, b FROM s2";
         let (mut both, mut switches) =

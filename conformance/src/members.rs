@@ -123,8 +123,8 @@ pub fn segment_numbers(status: &Value, node: u64) -> Vec<u64> {
     all.filter(|segment| segment["node"] == node).filter_map(|segment| segment["segment"].as_u64()).collect()
 }
 
-/// Whether every segment of a node has caught up: the writer sends records to it, it has all of its group's recent
-/// records, and it reports that it has joined the quorum.
+/// Whether every segment of a storage node has caught up. A segment has caught up if the writer sends records to it, it
+/// has all of its protection group's recent records, and it reports that it has joined the quorum.
 pub fn is_caught_up(status: &Value, node: u64) -> bool {
     let said = status["nodes"].as_array().into_iter().flatten().filter(|said| said["node"] == node);
     let said: Vec<&Value> = said.filter_map(|said| said["segments"].as_array()).flatten().collect();

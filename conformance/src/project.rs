@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-/// Resolves a path in the checkout in which this program runs, or else in the one from which it was built. The two
-/// differ when a build is reused.
+/// Resolves a path relative to the checkout in which this program runs or, failing that, the checkout in which it was
+/// built. The two differ when a build is reused.
 pub fn project_path(path: impl AsRef<Path>) -> PathBuf {
     let (current, built) =
         (std::env::current_dir().unwrap_or_default(), Path::new(env!("CARGO_MANIFEST_DIR")));

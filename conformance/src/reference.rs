@@ -137,8 +137,8 @@ pub fn start_postgis() -> Result<TestServer, String> {
     target.start_fresh().map(|()| target)
 }
 
-/// Copies the suite to a directory that PostgreSQL can read. It may run as another user, who cannot access the current
-/// user's home directory.
+/// Copies the suite to a directory that PostgreSQL can read. PostgreSQL may run as another user, who cannot access the
+/// current user's home directory.
 pub fn readable_copy(suite: &Suite, home: &Path) -> Result<Suite, String> {
     run_to_success(Command::new("chmod").arg("755").arg(home))?;
     run_to_success(Command::new("cp").arg("-R").arg(&suite.root).arg(home.join("suite")))?;

@@ -143,8 +143,9 @@ impl SuiteRun {
         self.run_single_file(command, name)
     }
 
-    /// Makes clients connect directly instead of through the recording proxy, in which one connection's response can
-    /// overtake another's notice. Only pg_regress's output is compared then.
+    /// Makes clients connect directly to the server instead of through the recording proxy. The proxy can deliver one
+    /// connection's response before an earlier notice on another connection. Without the proxy, only pg_regress's
+    /// output is compared.
     pub fn without_proxy(mut self) -> SuiteRun {
         self.bypasses_proxy = true;
         self

@@ -59,8 +59,8 @@ pub enum ProxyMode {
     TruncateResponses,
     /// Conditional writes fail with 501 Not Implemented.
     NoConditionalWrites,
-    /// The next upload of the object that records the archive's owner is blocked. The mode is then `Blocked` until the
-    /// test changes it.
+    /// The proxy blocks the next upload of the object that records the archive's owner. The proxy's mode then changes
+    /// to `Blocked`, and stays so until the test changes it.
     BlockOwnerUpload,
     /// A request is blocked until the mode changes.
     Blocked,

@@ -1,7 +1,8 @@
-//! A proxy that triggers switchovers at random between its clients' requests. Clients must not be able to detect them.
+//! A proxy that triggers switchovers at random between its clients' requests. Clients must not be able to detect the
+//! switchovers.
 //!
-//! It waits until every session can be moved: none is in a request or a transaction, and none has mentioned temporary
-//! objects or a cursor WITH HOLD.
+//! The proxy waits until every session can be moved to the new writer: none is in a request or a transaction, and none
+//! has mentioned temporary objects or a cursor WITH HOLD.
 
 use crate::rng::SeededRng;
 use crate::target::run_to_success;

@@ -1,5 +1,5 @@
-//! Protection against cross-site requests. `pg_hba.conf` may trust local connections, which would otherwise extend that
-//! trust to every web page open in a local browser.
+//! Protection against cross-site requests. `pg_hba.conf` may trust local connections. Without this protection, every
+//! web page open in a local browser would be trusted too.
 
 use axum::Extension;
 use axum::extract::Request;

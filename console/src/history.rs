@@ -46,14 +46,15 @@ pub struct ActivitySample {
     pub source: SampleSource,
     /// The activity during this second.
     pub summary: Summary,
-    /// The SQL and plan texts of the sample's statements, except those already included in a sample of the last minute.
+    /// The SQL and plan texts of the sample's statements. A text is omitted if a sample from the last minute already
+    /// includes it.
     pub texts: Vec<(TextKey, String)>,
 }
 
 /// The message that a reader and the writer exchange, in both directions, to synchronize their recent history.
 #[derive(Default, Serialize, Deserialize)]
 pub struct HistoryUpdate {
-    /// For each instance, the time of its newest sample that the sender has.
+    /// For each instance, the time of the newest sample that the sender has from that instance.
     known: Vec<(SampleSource, u64)>,
     /// The [`ActivitySample`]s, each encoded as JSON. The recipient skips any that it cannot parse.
     seconds: Vec<String>,
@@ -103,7 +104,8 @@ impl LoadHistory {
         recent.retain(|(at_s, _), _| at_s.abs_diff(now_s) <= MEMORY_RETENTION_S);
     }
 
-    /// Builds an update with the samples (oldest first) and events that the sender of `theirs` lacks.
+    /// Builds the update to send to another instance, given that instance's own update `theirs`. It has the samples
+    /// (oldest first) and events that the other instance lacks.
     pub fn build_update(&self, theirs: &HistoryUpdate) -> HistoryUpdate {
         let digest = self.events.digest();
         let lacks_events = theirs.events_digest.is_some_and(|theirs| theirs != digest);

@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Instant;
 
-/// The settings of console sessions. `search_path` is fixed so that a database's owner cannot choose which functions a
-/// superuser's console calls.
+/// The settings of console sessions. `search_path` is fixed, because a database's owner could otherwise make a
+/// superuser's console session call functions of the owner's choice.
 const SESSION_SETTINGS: &[(&str, &str)] = &[
     ("application_name", "console"),
     ("search_path", "pg_catalog"),

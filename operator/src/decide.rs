@@ -175,8 +175,9 @@ impl PodSlot {
     }
 }
 
-/// Returns the decision to stop all members, as incompatible data formats require (README, rule 7). A deleted claim
-/// disappears as soon as its pod stops, so nodes are not stopped if that would lose too many copies (README, rule 5).
+/// Returns the decision to stop all members, which a change to incompatible data formats requires
+/// (`operator/README.md`, rule 7). A deleted PersistentVolumeClaim disappears as soon as its pod stops. So storage
+/// nodes are not stopped if that would lose too many copies (rule 5 there).
 fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
     let kept = observed
         .slots_of_kind(MemberKind::Node)
@@ -196,8 +197,8 @@ fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
     Decision { runs_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) }
 }
 
-/// Returns the replica count for the instances' StatefulSet. It decreases only if the writer is known to remain (rule
-/// 4).
+/// Returns the replica count for the instances' StatefulSet. The count decreases only if the writer's pod is known to
+/// survive the scale-down (`operator/README.md`, rule 4).
 fn instance_replicas(wanted: DesiredState, observed: &ObservedState) -> usize {
     let count = wanted.readers + 1;
     match observed.writer() {
@@ -207,8 +208,9 @@ fn instance_replicas(wanted: DesiredState, observed: &ObservedState) -> usize {
     }
 }
 
-/// Replaces an outdated pod that is not serving, or a lost claim (README, rules 2 and 5). Such pods need not wait for the
-/// rolling update, and the new template may be what fixes them.
+/// Returns a step that replaces either an outdated pod that is not serving, or a lost PersistentVolumeClaim
+/// (`operator/README.md`, rules 2 and 5). Such a pod need not wait for the rolling update, and the new pod template may
+/// be what fixes it.
 fn replace_non_serving_pod(wanted: DesiredState, observed: &ObservedState) -> Option<Step> {
     observed.slots.iter().find_map(|seat| {
         let others = observed.serving_slots(MemberKind::Node).filter(|other| other.name != seat.name).count();
@@ -245,7 +247,8 @@ fn repair_membership(observed: &ObservedState) -> Option<Step> {
 }
 
 /// Returns the step that removes an instance that was scaled down. Its PersistentVolumeClaim is deleted before the
-/// member is removed, because a removed member's directory could never start again.
+/// member is removed from the cluster. Otherwise a data directory could be left behind from which no instance can ever
+/// start again.
 fn retire_instances(observed: &ObservedState, replicas: usize) -> Option<Step> {
     observed.writer()?;
     let mut empty = observed

@@ -36,8 +36,8 @@ const USAGE: &str = "\
 redoubt-operator run SERVER_IMAGE [NAMESPACE]   manages the Clusters of one namespace, or of all
 redoubt-operator crds                           prints the CustomResourceDefinitions
 redoubt-operator --version";
-/// How long a cluster's cached state is kept without a reconcile pass. After that, either the cluster has been deleted
-/// or its history is too old to be trusted.
+/// How long a cluster's cached state is kept without a reconcile pass. After that long, either the cluster has been
+/// deleted or the cached state is too old to be trusted.
 const CACHE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The state shared by all reconcile passes.

@@ -87,9 +87,9 @@ impl ClusterRecord {
         Self::new(cluster.spec.clone(), folder)
     }
 
-    /// Whether this Cluster owns the recorded data and may delete it. Data left by an earlier Cluster of the same name
-    /// is not owned until a spec is accepted for it. A record that was copied from another namespace does not own its
-    /// data either, because it refers to the original's archive.
+    /// Whether this Cluster owns the data that this record describes, and may delete it. A Cluster that reuses an
+    /// earlier Cluster's name owns the leftover data only once its spec is accepted. A record copied from another
+    /// namespace gives no ownership either, because it refers to the original cluster's archive.
     pub fn is_owned_by_cluster(&self, cluster: &Cluster) -> bool {
         self.cluster_uid == cluster.uid() && self.archive_folder.starts_with(&folder_prefix(cluster))
     }

@@ -100,8 +100,8 @@ pub fn check_existing_claims(count: usize, spec: &ClusterSpec) -> Result {
     )
 }
 
-/// Checks that an image's formats are compatible with the running ones, and returns them. They are the first line of
-/// `printed`, the output of `redoubt formats --all` in that image.
+/// Checks that an image's data formats are compatible with those of the running cluster, and returns the image's
+/// formats. `printed` is the output of `redoubt formats --all` in that image, and its first line lists the formats.
 pub fn accept_formats(running: &str, printed: &str, allows_downtime: bool) -> Result<String> {
     let new = printed.lines().next().unwrap_or_default();
     let directory =
@@ -128,8 +128,8 @@ fn split_hba_rule(rule: &str) -> Vec<String> {
     rule.split(ends_word).filter(|word| !word.is_empty()).map(|word| word.replace('"', "")).collect()
 }
 
-/// Whether the change to the spec's source is allowed. A source can be corrected until it has been read, and removed
-/// once the cluster no longer depends on it.
+/// Whether a change to the spec's data source (a restore, a clone or an import) is allowed. A source can be corrected
+/// until it has been read. It can be removed once the cluster no longer depends on it.
 fn may_change_source(record: &ClusterRecord, new: &ClusterSpec) -> bool {
     match (&record.spec.source, &new.source) {
         (Some(Source::Restore(old)), Some(Source::Restore(new)))

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How old a sample of the cluster's status must be before it is used. The writer considers an unresponsive node
-/// connected for four seconds, so a younger report may describe the node's previous process.
+/// connected for four seconds. So just after a node restarts, the status may still describe its previous process.
 const MIN_SAMPLE_AGE: Duration = Duration::from_secs(5);
 
 /// The parts of `redoubt ctl status --json` that the operator reads.
@@ -69,8 +69,8 @@ pub struct Segment {
     pub ready: bool,
 }
 
-/// Samples of earlier status reports. Under load no node is ever at the very end of the log, so a node is compared with
-/// a recent end instead.
+/// Samples of earlier status reports. Under load, no storage node is ever at the very end of the log. So a node counts
+/// as caught up if it has reached the end of the log as of a recent sample.
 #[derive(Default)]
 pub struct ReportHistory {
     usable_sample: Option<Sample>,
@@ -90,8 +90,8 @@ impl Report {
 }
 
 impl ReportHistory {
-    /// Records a sample if one is due. `containers` must have been seen running before `at`, and the writer's report
-    /// fetched after it.
+    /// Records a sample of the cluster's status if one is due. The `containers` must have been seen running before
+    /// `taken_at`. The writer's report must have been fetched after `taken_at`.
     pub fn record_sample(&mut self, taken_at: Duration, containers: BTreeSet<String>, writer: &Writer) {
         if self.newest_sample.as_ref().is_none_or(|sample| taken_at >= sample.taken_at + MIN_SAMPLE_AGE) {
             let tail_lsn_by_group = writer.groups.iter().map(|group| (group.pg, group.tail)).collect();

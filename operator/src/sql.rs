@@ -8,7 +8,8 @@ use ring::{digest, hmac, pbkdf2};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
-/// Session options that keep the settings made by a database's owner from affecting the superuser's sessions.
+/// Options for the operator's superuser sessions. They keep settings made by a database's owner from affecting those
+/// sessions.
 pub const SESSION_OPTIONS: &str = "-c search_path=pg_catalog -c default_transaction_read_only=off \
     -c statement_timeout=0 -c lock_timeout=10s -c client_min_messages=error -c log_statement=none \
     -c log_min_error_statement=panic -c log_min_duration_statement=-1";

@@ -176,8 +176,8 @@ pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
     if is_released { Ok(()) } else { Err(format!("hold {id} does not exist").into()) }
 }
 
-/// Releases what an archive retains for a multi-machine clone: its retention holds, or the snapshot that was created
-/// instead of a hold. Returns whether anything was released.
+/// Releases what an archive retains for a multi-machine clone: the clone's retention holds, which keep archive objects
+/// from expiring, or the snapshot that was created instead. Returns whether anything was released.
 pub(crate) fn release_clone(place: &str, name: &str) -> Result<bool> {
     let archive = archiving::open(place, CatalogSource::Store)?;
     let release = |archive: &Archive| -> Result<bool> {

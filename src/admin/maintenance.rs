@@ -130,8 +130,8 @@ fn check_can_restart(dir: &Path, instance: Option<u16>) -> Result<()> {
     }
 }
 
-/// Waits for the cluster to restart, then returns `done`, the result of the maintenance work. Fails if the cluster does
-/// not get a writer again, even if the work succeeded.
+/// Waits for the cluster to restart, then returns `done`, the result of the maintenance work. Fails if no writer
+/// starts, even if the work succeeded.
 fn finish_after_restart<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
     let restarted = wait_for_writer(dir, pid);
     if let (Err(_), Err(error)) = (&done, &restarted) {
@@ -140,9 +140,9 @@ fn finish_after_restart<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Res
     done.and_then(|done| restarted.map(|()| done).context("the volume has been changed"))
 }
 
-/// Reserves the volume for this command, which stops the instances on all machines, and runs `work`. If the outer
-/// result is an error, the instances stay stopped, because they could not open a half-backtracked volume and would
-/// retry forever.
+/// Reserves the volume for this command, which stops the instances on all machines, and runs `work`. The outer result
+/// is an error if the volume may be left half backtracked. The instances then stay stopped, because they could not open
+/// such a volume and would retry forever.
 fn run_with_volume_reserved<T>(
     directory: &DataDirectory,
     purpose: ReservationPurpose,

@@ -57,8 +57,8 @@ const PREVIOUS_FORMATS: [&str; 3] = [
     "directory 6, catalog 5, storage protocol 3, instance protocol 3",
 ];
 
-/// Returns the format and protocol versions of the clusters that this binary can join, one set per line. Without `all`
-/// it returns only those of release 0.3.0, because that release does not pass `--all` and expects exactly its own
+/// Returns the format and protocol versions of the clusters that this binary can join, one set per line. If `all` is
+/// false, returns only the versions of release 0.3.0. That release asks without `--all`, and expects exactly its own
 /// versions.
 pub(crate) fn compatible_formats(all: bool) -> String {
     if all {
@@ -136,8 +136,9 @@ fn fetch_supervisor_info(dir: &Path, instance: Option<u16>) -> Result<Supervisor
     Recipient::Owner(instance).request(dir, &Request::Describe, Some(RESPONSE_TIMEOUT))
 }
 
-/// Returns the version of the binary installed for an instance. The instance's supervisor does a startup dry run to
-/// respond, which can be slow. So this first checks that the supervisor is running, and then waits without a timeout.
+/// Returns the version of the binary installed for an instance. To respond, the instance's supervisor does a startup
+/// dry run, which can be slow. This function therefore first checks that the supervisor is running, and then waits
+/// without a timeout.
 fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
     fetch_supervisor_info(dir, instance)?;
     Recipient::Owner(instance).request(dir, &Request::CheckBinary, None)

@@ -50,7 +50,7 @@ const VISIBILITY_REPORT_TTL: Duration = Duration::from_secs(120);
 /// serving `ctl` and `/metrics`.
 static RUNNING_ARCHIVER: Mutex<Option<Arc<RunningArchiver>>> = Mutex::new(None);
 /// The pin that makes the storage nodes retain the log that is not yet archived. It is held from the time the volume is
-/// opened until the process exits, because a stopping writer still sends its read floor to the nodes.
+/// opened until the process exits, because even a stopping writer tells the nodes which log they may discard.
 static LOG_PIN: Mutex<Option<LogPin>> = Mutex::new(None);
 
 /// A request to the archiver's socket.
@@ -168,7 +168,7 @@ pub(crate) fn needs_writer_to_catch_up(directory: &Path) -> bool {
 }
 
 /// Makes the storage nodes retain the log that earlier writers have not archived. A writer must call this before its
-/// engine raises the read floor.
+/// engine raises the read floor, the LSN below which the nodes may discard log.
 pub(crate) fn pin_log(volume: &Volume, settings: &Settings) -> Result<()> {
     if settings.text(Parameter::ArchiveMode) != "off" {
         *LOG_PIN.lock().expect("nothing panics under it") = Some(new_log_pin(volume, settings)?);

@@ -61,8 +61,8 @@ pub(crate) fn is_archive_abandoned(volume: &Volume) -> Result<bool> {
 /// Returns whether a volume's archive folder is known to be permanently deleted.
 ///
 /// A missing folder might only be on an unmounted disk or on another machine. So it counts as deleted only if the
-/// cluster has a single data directory and the archive was directly inside it. There, a mount point or symlink would
-/// still be visible.
+/// cluster has a single data directory and the archive was directly inside that directory. If such an archive were only
+/// unmounted, its mount point or symlink would still be visible.
 pub(crate) fn is_archive_deleted(dir: &Path, folder: &Location) -> bool {
     let is_absent = |archive: &Path| {
         archive.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
@@ -159,7 +159,7 @@ pub(super) fn folder_from_file(dir: &Path) -> Option<String> {
 }
 
 /// Updates the archive location record in the volume's metadata store. The store is reached through a temporary log
-/// follower. It is dropped at once, because the volume copies every appended record while a follower exists.
+/// follower. The follower is dropped at once, because the volume copies every appended record while a follower exists.
 fn update_for_volume(
     volume: &Volume,
     change: impl Fn(&mut LocationRecord),

@@ -115,9 +115,8 @@ pub(crate) fn create_directory<T>(
     })
 }
 
-/// Returns the recovery target that still has to be restored, or `None` if the cluster already has its volume. With
-/// `None`, `dir` is left ready for `redoubt start --join`. This supports commands that are retried until the cluster
-/// has a volume.
+/// Returns the recovery target that still has to be restored. If the cluster already has its volume, returns `None` and
+/// leaves `dir` ready for `redoubt start --join`. A command can therefore be retried until the cluster has a volume.
 pub(crate) fn remaining_target(
     target: RecoveryTarget,
     dir: &Path,

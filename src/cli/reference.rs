@@ -72,8 +72,8 @@ fn shared_options(root: &Command) -> Vec<[String; 2]> {
     commonest.filter(|(_, count)| *count > 1).map(|(row, _)| row).collect()
 }
 
-/// Returns an option's name for the reference page. The name includes the option's alias, if any, to distinguish it
-/// from a same-named option of another command that has no alias.
+/// Returns an option's name for the reference page, including its alias, if any. The alias distinguishes it from
+/// another command's option that has the same name but no alias.
 fn option_name(option: &Arg) -> String {
     let short = option.get_short().map(|letter| format!("-{letter}"));
     let alias =

@@ -148,8 +148,8 @@ impl ClientEndpoint {
         })
     }
 
-    /// Returns the index of the endpoint at which a reader's sessions wait while the reader restarts. Adds that
-    /// endpoint, without listeners, if it is missing.
+    /// Returns the index of the endpoint at which a reader's sessions wait while the reader restarts. If there is no
+    /// such endpoint yet, adds one without listeners.
     pub(super) fn index_for_reader(all: &mut Vec<Self>, id: u16) -> usize {
         let (name, target) = (format!("instance-{id}"), RoutingTarget::Instances(vec![id]));
         let found = all.iter().position(|address| address.name == name && address.listeners.is_empty());

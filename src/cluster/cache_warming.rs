@@ -32,15 +32,15 @@ pub(super) struct CacheWarmer {
     is_list_request_pending: AtomicBool,
     page_list_waiters: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
     lineage_id: Mutex<Option<u64>>,
-    /// The LSN for a request to the writer that has not been sent yet. The request is for the pages changed after that
-    /// LSN, and is sent once per process start.
+    /// The LSN of a pending request to the writer for the list of pages changed after that LSN. The request is sent
+    /// once per process start.
     pending_changes_request: Mutex<Option<u64>>,
     changes_waiter: Mutex<Option<mpsc::Sender<ChangedPages>>>,
 }
 
 impl CacheWarmer {
-    /// Chooses a random lineage ID, unless this instance already has one, as a promoted reader does. The ID identifies
-    /// a history of the log in which each LSN always refers to the same record.
+    /// Chooses a random lineage ID, unless this instance already has one (a promoted reader does). A lineage is a
+    /// history of the log in which each LSN always refers to the same record.
     pub(super) fn ensure_lineage_id(&self) {
         let mut lineage = self.lineage_id.lock();
         *lineage = lineage.or_else(|| getrandom::u64().ok());

@@ -93,8 +93,9 @@ struct ReaderStream {
     queue: mpsc::Sender<Arc<Vec<u8>>>,
     unsent_frames: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
     socket: Option<Arc<UnixStream>>,
-    /// The reader's pending requests to be sent all acknowledged commits. Each entry maps an LSN that must be durable
-    /// before the response to the sequence number of the latest request that waits for it.
+    /// The reader's pending sync requests, each of which asks for all acknowledged commits to be sent. The key is the
+    /// LSN that must be durable before the writer responds. The value is the sequence number of the latest request that
+    /// waits for that LSN.
     pending_syncs: BTreeMap<Lsn, u64>,
     /// Whether the reader also followed the previous writer. If so, this writer has retained all the log and row
     /// versions that the reader may need.
@@ -187,8 +188,8 @@ pub(super) fn start(
 /// Logs a barrier record for each request. A barrier lets a disconnected reader detect that vacuum may have removed row
 /// versions that its snapshots need.
 ///
-/// This runs on its own thread, because logging blocks while the log is full, and the streaming thread must stay free
-/// to raise the read floor.
+/// This runs on its own thread, because logging blocks while the log is full. The streaming thread must not block,
+/// since it raises the read floor, which lets the storage nodes free log space.
 fn log_barriers(
     state: &InstanceState,
     volume: &Volume,
@@ -311,9 +312,9 @@ impl LogStreamer {
         let _the_reader_stays_cold = std::thread::Builder::new().name("redoubt-warming".into()).spawn(send);
     }
 
-    /// Stops streaming to a reader and removes it from the cluster. The log retained for it is released at once,
-    /// because a read below the read floor fails safely. Vacuum keeps the row versions that it needs until a barrier
-    /// record has been logged.
+    /// Stops streaming to a reader and removes it from the cluster. The log retained for the reader is released at
+    /// once, because reading an LSN that is no longer retained fails safely. Vacuum keeps the row versions that the
+    /// reader needs until a barrier record has been logged to warn the reader.
     fn evict_reader(&mut self, reader: u64) {
         if self.streams.remove(&reader).is_some() {
             self.state.send_to_router(&Request::Evict { reader });

@@ -201,8 +201,9 @@ impl RunningInstance {
         Ok(server)
     }
 
-    /// Opens the volume, which fences the previous writer. Then confirms that this instance is still the appointed
-    /// writer before anything is written. If it was replaced in the meantime, its list of readers may be out of date.
+    /// Opens the volume, which fences the previous writer. Before anything is written, confirms that this instance is
+    /// still the appointed writer. If another writer was appointed in the meantime, this instance's list of readers may
+    /// be out of date.
     fn open_volume(&self, found: &DirectoryState, settings: &Settings) -> Result<(Storage, LogSource)> {
         crate::backup::reservation::check_not_reserved(&self.cluster)?;
         let storage = self.nodes.open(found, self.state.join_response.segment_pages, Lsn::ZERO, settings)?;

@@ -60,8 +60,8 @@ pub(super) fn take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) 
     }
 }
 
-/// Waits until the instance `next` has resumed the sessions left for it, and returns its report. Returns `None` if it
-/// or its predecessor is of release 0.4.0.
+/// Waits until the instance `next` has resumed the sessions left for it, and returns its report. Returns `None` if
+/// `next` or its predecessor runs release 0.4.0.
 pub(crate) fn wait_for_report(dir: &Path, next: &Member) -> Option<HandoverReport> {
     let (store, begun) = (metadata::open(dir).ok()?, Instant::now());
     while begun.elapsed() < REPORT_TIMEOUT {

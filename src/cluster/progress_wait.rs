@@ -14,8 +14,8 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 /// How often progress is checked.
 const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How many successive processes of one member count as progress: the one that is stopping, its replacement, and one
-/// retry. A member that keeps crashing is not making progress.
+/// The maximum number of successive processes of one member whose start counts as progress. They are the process that
+/// is stopping, its replacement, and one retry. A member that keeps crashing is not making progress.
 const MAX_PROCESS_STARTS: usize = 3;
 
 /// A progress indicator: the run ID of a member's process, and a number that changes while that process is making

@@ -1,6 +1,6 @@
-//! A standby: a continuous restore, meant for another region. It is a clone without a volume, whose origin follows the
-//! primary's archive. A single process serves reads from that origin. Promotion creates the volume, and then starts the
-//! directory like any other.
+//! A standby: a continuous restore, meant for another region. It is a clone without a volume. Its origin (the base data
+//! from which a clone reads pages) follows the primary's archive, and a single process serves reads from it. Promotion
+//! creates the volume, and then starts the directory like any other.
 
 mod follower;
 mod replay;

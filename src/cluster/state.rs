@@ -26,8 +26,8 @@ use tokio::sync::watch;
 /// In a multi-machine cluster, how long a writer may keep responding to clients after the storage nodes last confirmed
 /// that it has not been fenced. It must be the same on all instances.
 const READ_LEASE_MS: u64 = 1000;
-/// How long a reader may go without a message from the writer before the time since the last message is reported as its
-/// lag.
+/// If a reader gets no message from the writer for longer than this, the time since the last message is reported as the
+/// reader's lag.
 const MAX_STREAM_SILENCE_US: u64 = 1_000_000;
 /// The time allowed for the status of an instance on another machine to arrive by gossip, however short the lease is.
 pub(super) const GOSSIP_ALLOWANCE_MS: u64 = 2000;

@@ -43,9 +43,9 @@ impl AwakeGuard {
     }
 }
 
-/// Asks the router to resume a paused cluster, and returns whether it is still resuming. It sends `Status` after
-/// `Wake`, because the router does not respond to `Wake` if there is nothing to wait for, or if it is of an earlier
-/// release.
+/// Asks the router to resume a paused cluster, and returns whether the cluster is still resuming. `Wake` is followed by
+/// `Status`, which always gets a response. The router does not respond to `Wake` if there is nothing to wait for, or if
+/// the router is of an earlier release.
 fn is_waking(link: &RouterLink) -> io::Result<bool> {
     [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
     match link.receive::<RouterMessage>()?.0 {

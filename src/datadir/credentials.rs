@@ -30,8 +30,8 @@ struct CredentialsRecord {
 pub(crate) struct Credentials {
     directory: PathBuf,
     store: OnceLock<Arc<MirroredMetadata>>,
-    /// Whether the metadata store has failed. A background thread then waits for it to recover, so that logins do not
-    /// have to.
+    /// Whether the metadata store has failed. A background thread then waits for the store to recover, so that logins
+    /// do not have to wait.
     is_store_down: Arc<AtomicBool>,
 }
 

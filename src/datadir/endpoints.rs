@@ -38,7 +38,7 @@ pub struct Endpoints {
 /// process is running as that node.
 pub(crate) struct AddressClaim {
     node: NodeId,
-    /// The node's address that was in the metadata store at startup. No process responded at it.
+    /// The address that the metadata store had for the node at startup. No process responded at that address.
     stale_address: Option<NodeAddress>,
 }
 
@@ -137,8 +137,8 @@ impl Endpoints {
         Ok(self.store.read(&address_key(node))?)
     }
 
-    /// Erases the node addresses in the metadata store if they were published in another data directory, of which this
-    /// one is a copy. Any node that runs in this directory will publish its address again.
+    /// If this data directory is a copy of another, erases the node addresses that were published in the original from
+    /// the metadata store. Any node that runs in this directory will publish its address again.
     fn erase_foreign_addresses(&self) -> Result<()> {
         let folder = self.cluster.directory.join(STORE_FOLDER).metadata()?;
         // A copy of a whole machine has the same device and inode, so include the boot ID. A chroot may have no /proc.

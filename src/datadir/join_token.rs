@@ -166,8 +166,8 @@ impl TokenGrant {
     }
 }
 
-/// The time at which this member first saw each join token in the registry. Tokens are deleted by this age and not by
-/// the wall clock, because one member's wrong clock could otherwise revoke all tokens.
+/// The time at which this member first saw each join token in the registry. A token is deleted based on the time
+/// elapsed since then, not on the wall clock. Otherwise one member's wrong clock could revoke all tokens.
 #[derive(Default)]
 pub(super) struct GrantAges(BTreeMap<String, Instant>);
 

@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 pub(crate) const STORE_FOLDER: &str = "meta";
 pub(crate) const COPY_FOLDER: &str = "meta-copy";
-/// How long the check that the metadata store contains this cluster's registry stays valid. After this time it is
-/// repeated when any other key is accessed.
+/// How often to check again that the metadata store contains this cluster's registry of members. Once this time has
+/// passed, the next access to any other key repeats the check.
 const REGISTRY_CHECK_TTL: Duration = Duration::from_millis(500);
 
 /// Opens the metadata store of the cluster that a directory belongs to, in any topology.

@@ -150,8 +150,8 @@ fn is_writable_or_locked(descriptor: &Path) -> bool {
         || fs::read_to_string(details).is_ok_and(|details| details.contains("\nlock:"))
 }
 
-/// Returns a process's start time in clock ticks, or `None` once all its threads have exited. A zombie main thread is
-/// not enough, because other threads may still be running.
+/// Returns a process's start time in clock ticks, or `None` once all its threads have exited. A process whose main
+/// thread is a zombie may still have other threads running.
 fn start_ticks(pid: Pid) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields = Vec::from_iter(stat.rsplit_once(')')?.1.split_whitespace());

@@ -51,9 +51,9 @@ const REPLICA_FILE: &str = "configuration.json";
 /// The maximum size of the shared configuration record in the metadata store. It is well below etcd's limit for one
 /// request.
 const MAX_RECORD_BYTES: usize = 512 << 10;
-/// The prefix of the shared configuration's keys that record reloads. The ID of the member that reloaded follows it.
-/// Each member has its own key, so that a later reload does not hide one that was made while the metadata store was
-/// unreachable.
+/// The prefix of the shared configuration's keys that record reloads. The rest of the key is the ID of the member that
+/// reloaded. Each member has its own key, so that a later reload does not hide a reload made while the metadata store
+/// was unreachable.
 const RELOAD_PREFIX: &str = "reload/";
 /// The key in the shared configuration whose value is the ID of the cluster's master key, or [`ENCRYPTION_OFF`] if it
 /// is not encrypted.
@@ -464,8 +464,8 @@ impl SharedConfig {
 }
 
 /// Initialises a directory's local replica of the cluster's configuration. A directory created before the configuration
-/// was shared keeps the values in its files. It also contributes them to the cluster, for settings that have no value
-/// there yet or only a default.
+/// was shared keeps the values in its files. The cluster adopts those values for settings that it has not set yet, or
+/// has set only to a default.
 fn initialise_replica(replica: &mut Replica, files: &[SharedFile], offers: impl Fn(&SharedFile) -> bool) {
     replica.seen = files.iter().flat_map(SharedFile::values).collect();
     replica.keeps_own = replica.seen.get(HBA_FILE).is_none_or(|rules| rules != REJECT_ALL_RULES);

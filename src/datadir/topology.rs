@@ -12,9 +12,9 @@ use redoubt_quic::MemberName;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// The file that marks a directory as a standby and names the archive that it follows. It is deliberately not
-/// PostgreSQL's `standby.signal`. People create that file by hand, and a directory marked by mistake would lose its
-/// data, because a promotion replaces any existing volume.
+/// The file that marks a directory as a standby and names the archive that the standby follows. PostgreSQL's
+/// `standby.signal` is deliberately not used, because people create that file by hand. A directory marked by mistake
+/// would lose its data when a promotion replaced its volume.
 pub(crate) const PRIMARY_ARCHIVE_FILE: &str = "primary_archive";
 
 /// Where the members of a directory's cluster run.

@@ -30,7 +30,7 @@ struct DryRun<'r, 'a> {
     /// Whether the target's rows differ from those that it will have at the cutover.
     has_incomplete_rows: bool,
     /// Whether the dry run lacks the linguistic collation that the imported database will have. That happens when the
-    /// database does not exist yet, so that the dry run uses another one.
+    /// target database does not exist yet, so the dry run runs in another database.
     lacks_collation: bool,
 }
 

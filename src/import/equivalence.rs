@@ -1,8 +1,8 @@
 //! Decides whether two dumps of an object are equivalent.
 //!
 //! A definition that is dumped and reloaded is not always printed the same way again, even in PostgreSQL. Only the
-//! known differences are normalised here. Having the target parse and print both texts would also hide anything that it
-//! parsed wrongly.
+//! known differences are normalised here. Letting the target parse and print both texts would remove the differences
+//! too, but would hide anything that the target parsed wrongly.
 
 use redoubt_sql::MAX_NESTING_DEPTH;
 use redoubt_sql::lexer::{byte_range, lex};
@@ -84,8 +84,8 @@ fn single_from_item<'a>(parts: &[TokenTree<'a>]) -> Option<&'a str> {
     (head.contains(&Token("VIEW")) && !item.contains(&Token(","))).then_some(name)
 }
 
-/// Removes the qualifier `relation` from column references. It is not removed in subqueries, where all PostgreSQL
-/// versions print it, or where it names a schema.
+/// Removes the qualifier `relation` from column references. The qualifier is kept in subqueries, because all PostgreSQL
+/// versions print it there. It is also kept where it names a schema.
 fn strip_qualifier<'a>(mut parts: &[TokenTree<'a>], relation: &str) -> Vec<TokenTree<'a>> {
     let mut result = Vec::new();
     loop {

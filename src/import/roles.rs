@@ -141,7 +141,8 @@ pub(super) fn existing_role_notes(
 }
 
 /// Removes the [`UNFINISHED`] marker from roles, in the cutover's transaction, so that no later import changes them.
-/// This covers the roles that this import created, and those that its database may share with another import's.
+/// This covers the roles that this import created. It also covers roles that another import created, if this import's
+/// source has them too.
 pub(super) fn clear_unfinished_marker(source: &mut Connection, target: &mut Connection) -> Result<()> {
     let names = source.query_column("SELECT rolname FROM pg_roles")?;
     let names = Vec::from_iter(names.iter().map(|name| quote_literal(name))).join(", ");

@@ -356,8 +356,8 @@ impl SchemaEntry {
     }
 
     /// Runs an entry's SQL, with an empty search path if possible. A dump is written for an empty search path, and
-    /// under another one a name may resolve to a different overload. So the database's own settings are used only for
-    /// statements that read rows, or that fail without those settings.
+    /// under another path a name may resolve to a different overload. The database's own settings, which include its
+    /// search path, are therefore used only for statements that read rows or that fail without them.
     pub(super) fn run_sql(
         &self,
         sql: &str,

@@ -90,8 +90,8 @@ impl Settings {
     }
 
     /// Returns the statement that sets the search path for reading a table. A path is needed because planning inlines
-    /// the functions of the table's indexes. The path omits `$user`, so that it means the same on both servers and
-    /// values such as `regclass` are formatted identically.
+    /// the functions of the table's indexes. The path omits `$user`, so that it means the same on both servers. Values
+    /// such as `regclass` are then formatted identically.
     pub(super) fn search_path_sql(&self) -> String {
         let schemas =
             self.values.get("search_path").and_then(|path| split_identifiers(path)).unwrap_or_default();

@@ -114,8 +114,8 @@ impl Drop for PrewarmHandle {
     }
 }
 
-/// Starts a thread that advances the read floor periodically. Sessions normally advance it, but they may all be waiting
-/// for log space, which the storage nodes can free only below the floor.
+/// Starts a thread that periodically advances the read floor, the LSN below which the storage nodes may free log space.
+/// Sessions normally advance the floor, but they may all be waiting for log space.
 fn spawn_read_floor_advancer(pool: BufferPool) -> io::Result<()> {
     let raise = move || loop {
         std::thread::park_timeout(Duration::from_millis(250));

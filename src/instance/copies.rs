@@ -169,7 +169,8 @@ impl CopyChecker {
         Ok(CompareProgress { findings, next_page, volume_pages })
     }
 
-    /// Updates the damage record, and saves the copies of the differing pages that it lists.
+    /// Updates the damage record with the results of a comparison. Saves the copies of each differing page that the
+    /// record then lists.
     fn record_findings(&self, covered: &[Range<u64>], findings: &ComparisonFindings) -> Result<()> {
         let differing = &findings.differing_pages;
         let before = damage::differing_pages().pages;

@@ -1,9 +1,10 @@
 //! Group commit: a commit waits briefly for others if many commits have recently been waiting at the same time.
 //!
 //! A quorum flush costs more CPU time than a short transaction. When CPU is the bottleneck, flushes finish before many
-//! commits have accumulated, so each carries only one or two. The group size follows the number of commits that a new
-//! commit finds waiting. A commit that finds none, as with a single client, is never delayed. Nor is any commit delayed
-//! when the storage nodes are distant, because many are then waiting even though the CPUs are idle.
+//! commits have accumulated, so each flush carries only one or two. The group size follows the number of commits that a
+//! new commit finds waiting. A commit that finds none, as with a single client, is never delayed. No commit is delayed
+//! when the storage nodes are distant either: many commits are then waiting because of latency, while the CPUs are
+//! idle.
 
 use redoubt_client::Volume;
 use redoubt_error::PgResult;

@@ -71,8 +71,9 @@ struct HistoryPersister {
     is_recorded_as_writer: bool,
 }
 
-/// Records in the event log that a writer has started on a copied or rewound volume for the first time. This keeps the
-/// previous writer named in the volume from being reported as crashed: it was simply running at the time of the copy.
+/// Records in the event log that a writer has started on a copied or rewound volume for the first time. Without this
+/// event, the previous writer named in the volume would be reported as crashed, although it was simply running at the
+/// time of the copy.
 pub(crate) fn record_new_branch(engine: &Arc<Engine>) {
     let message = "first start after a clone, a restore, a backtrack or a standby's promotion";
     events::record(EventKind::Backup, EventLevel::Info, message, "");
@@ -198,7 +199,7 @@ impl HistoryPersister {
     }
 
     /// Saves new events to the volume, and returns whether anything was written. If the previous writer crashed, this
-    /// also records the crash, because that writer could not.
+    /// also records an event for that crash.
     fn save_events(&mut self, is_last: bool) -> PgResult<bool> {
         let (log, is_first) = (&self.history.events, !self.is_recorded_as_writer);
         let previous = if self.has_checked_previous_writer { None } else { log.last_writer()? };

@@ -376,9 +376,9 @@ impl Supervisor<'_> {
     }
 }
 
-/// Returns whether the member with this directory is running without having been started by this supervisor. It checks
-/// the PID file instead of the directory lock, because a writer that has fenced another does not hold that lock.
-/// Starting a new writer would fence that one in turn.
+/// Returns whether the member with this directory is running without having been started by this supervisor. This
+/// checks the PID file, because a writer that has fenced another does not hold the directory lock. If the supervisor
+/// overlooked such a writer, it would start a new one and fence it.
 fn is_running_externally(home: &Path) -> bool {
     std::fs::File::open(home.join("pid")).is_ok_and(|file| file.try_lock().is_err())
 }

@@ -1,12 +1,13 @@
 //! Admission control. A statement that waits for a lock keeps its thread and its other locks. So while many statements
-//! are waiting, sessions that are likely to wait too are queued before their next transaction, when they hold neither.
+//! are waiting, sessions that are likely to wait too are queued before their next transaction. At that point they hold
+//! neither a thread nor locks.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// The number of statements that may be waiting for locks per worker slot (there is one slot per core) before new
-/// transactions are queued. It is enough to keep a core busy.
+/// New transactions are queued once this many statements per worker slot are waiting for locks. There is one worker
+/// slot per core, and this many statements are enough to keep a core busy.
 const LOCK_WAITS_PER_WORKER_SLOT: usize = 16;
 /// How often the session at the head of the queue checks the number of lock waits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);

@@ -36,7 +36,7 @@ struct PendingClients {
 }
 
 impl AuthManager {
-    /// Creates a manager that allows at most `limit` unauthenticated clients at a time.
+    /// Creates a manager that allows at most `max_pending_clients` unauthenticated clients at a time.
     pub fn new(rules: AuthRules, max_pending_clients: usize) -> Arc<AuthManager> {
         assert!(max_pending_clients > 0, "somebody must be able to connect");
         Arc::new(AuthManager {

@@ -124,8 +124,9 @@ impl<S: AsyncWrite> ResponseWriter<S> {
     }
 }
 
-/// Whether the responses report only that one row was changed in a transaction that is still open. Such responses need
-/// not wait for the row's previous writer to be durable: the COMMIT waits for that, and one flush serves both.
+/// Whether the responses report only that one row was changed in a transaction that is still open. Such responses may
+/// be sent before the commit that last changed that row is durable. This transaction's COMMIT will wait for that
+/// anyway, and one log flush then serves both commits.
 fn can_skip_durability_wait(mut responses: &[u8]) -> bool {
     const ALLOWED_RESPONSES: [&[u8]; 6] = [
         b"1\0\0\0\x04",
@@ -158,7 +159,8 @@ pub struct Connection<S> {
 }
 
 /// Whether a message of this type begins a statement, and so must wait until the commits that the session depends on
-/// are durable. Messages that end a transaction need not wait, because one log flush then serves both.
+/// are durable. Messages that end a transaction need not wait, so that one log flush can serve both those commits and
+/// the transaction's own.
 fn begins_statement(kind: u8) -> bool {
     !matches!(kind, b'S' | b'H' | b'C' | b'X')
 }
@@ -239,7 +241,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Whether the connection must stop now, to be handed over or closed. A Sync that has already arrived is handled
-    /// first, because libpq blocks on its response, which would stall the client's other connections too.
+    /// first. libpq blocks until that Sync is answered, which would stall the client's other connections too.
     fn must_stop_for_handover(&mut self) -> bool {
         self.handover.must_stop(&self.session)
             && !self.is_skipping_to_sync
@@ -490,8 +492,8 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Handles one message. `is_just_bound` means that only Describe has arrived since the Bind of the unnamed portal,
-    /// and that the task has not awaited since.
+    /// Handles one message. `is_just_bound` means that the unnamed portal has just been bound: since its Bind, no
+    /// message other than Describe has arrived, and the connection's task has not awaited anything.
     fn handle(&mut self, frame: &[u8], is_just_bound: bool) -> PgResult<NextAction> {
         let message = match read_message(frame, self.session.client_encoding()) {
             Ok(message) => message,

@@ -57,8 +57,8 @@ impl<D: ResponseSink> PendingOutput<D> {
 }
 
 /// The response buffer of one connection. The session's notices are inserted through a separate callback
-/// (`notice_callback`), which is why the pending output is behind a lock. The lock is never contended, because a single
-/// task does both.
+/// (`notice_callback`), which is why the pending output is behind a lock. The lock is never contended, because the same
+/// task writes both responses and notices.
 pub struct Output<D, R> {
     pending: Arc<Mutex<PendingOutput<D>>>,
     /// The row being encoded. It has its own buffer because a type's output function may raise notices meanwhile.

@@ -79,7 +79,7 @@ pub(crate) struct Handover {
     /// For each connection, the routers that its traffic passes through. The key is the route's memory address.
     routes: Mutex<BTreeMap<usize, Arc<Route>>>,
     stopped_count: AtomicUsize,
-    /// The LSN up to which the log must be durable for the sessions that have stopped.
+    /// The LSN up to which the log must be durable before the stopped sessions may move to the next instance.
     required_durable_lsn: AtomicU64,
     /// The process IDs of the sessions that had already been signalled to terminate before the instance began to shut
     /// down.

@@ -25,8 +25,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 
-/// The maximum number of file descriptors that are reserved for storage and not used for connections. A quarter of the
-/// descriptors is reserved, up to this limit, because the server stops if the log cannot open a file.
+/// The maximum number of file descriptors that are reserved for storage and not used for connections. The server
+/// reserves a quarter of its descriptors, up to this limit. The reserve is needed because the server stops if the log
+/// cannot open a file.
 const MAX_RESERVED_DESCRIPTORS: u64 = 4096;
 
 /// The sockets of one server, bound but not served yet.
@@ -261,8 +262,8 @@ impl ConnectionHost {
     }
 }
 
-/// Whether the socket's descriptor is in the range reserved for storage. The kernel assigns the lowest free number, so
-/// the highest ones can be reserved without counting.
+/// Whether the socket's descriptor is among the highest numbers, which are reserved for storage. The kernel always
+/// assigns the lowest free number, so such a descriptor shows that few are left, without any counting.
 fn is_reserved_descriptor(socket: &OwnedFd) -> bool {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     socket.as_raw_fd() as u64 >= limit - MAX_RESERVED_DESCRIPTORS.min(limit / 4)

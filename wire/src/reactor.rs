@@ -114,8 +114,9 @@ impl Reactor {
         self.collect_events(events, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));
     }
 
-    /// Waits for events or an interrupt. Returns false if another thread is already waiting. `may_sleep` is called once
-    /// no interrupt can be missed; if it returns false, this only polls.
+    /// Waits for events or an interrupt. Returns false if another thread is already waiting. Calls `may_sleep` just
+    /// before blocking, at a point from which any interrupt will end the wait. If `may_sleep` returns false, this only
+    /// polls.
     pub(crate) fn wait_for_events(&self, events: &mut Events, may_sleep: impl FnOnce() -> bool) -> bool {
         if self.sleeper_state.compare_exchange(NO_SLEEPER, SLEEPER_WAITING, SeqCst, SeqCst).is_err() {
             return false;

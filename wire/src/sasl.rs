@@ -55,8 +55,8 @@ pub enum ScramResponse {
 }
 
 impl ScramExchange {
-    /// Starts an exchange with the mechanism that the client chose. `binding` is the channel binding data: the hash of
-    /// the server's certificate.
+    /// Starts an exchange with the mechanism that the client chose. `channel_binding_data` is the hash of the server's
+    /// certificate.
     ///
     /// # Errors
     /// `08P01` for a mechanism that was not offered.

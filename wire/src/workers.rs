@@ -36,8 +36,8 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{EnterGuard, Runtime};
 use watcher::{Activity, CheckRate};
 
-/// The duration from which one poll of a connection's task counts as slow. A task that was this slow justifies waking
-/// another thread to poll the sockets while it runs again.
+/// One poll of a connection's task counts as slow if it takes this long. When a slow task runs again, another thread is
+/// woken to poll the sockets meanwhile.
 const SLOW_RUN_US: u64 = 100;
 /// The number of task executions after which a worker polls the sockets and the unattended run queues, even if its own
 /// queue never empties.
@@ -391,8 +391,9 @@ impl Drop for Pool {
     }
 }
 
-/// Releases this thread's worker slot before the running task blocks, if another thread could use the slot. Otherwise
-/// no thread is woken, and the monitoring thread takes the slot away if the wait is long.
+/// Called before the running task blocks. If another thread could use this thread's worker slot (its permit to run
+/// tasks), releases the slot. Otherwise keeps the slot and wakes no thread; the monitoring thread then takes the slot
+/// away if the wait is long.
 fn release_slot_before_blocking(waits_for_socket: bool) {
     if !MAY_HOLD_SLOT.get() {
         return;

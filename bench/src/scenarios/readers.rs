@@ -66,7 +66,8 @@ fn measure_writer_overhead(run: &mut ScenarioRun<'_>, cluster: &TestedServer) ->
     Ok(())
 }
 
-/// Returns the queries per second of the instances' CPU time, with clients on all of these ports at once.
+/// Returns the number of queries executed per CPU second that the instances use. Clients run on all of these ports at
+/// once.
 fn tps_per_core(run: &ScenarioRun<'_>, cluster: &TestedServer, ports: &[u16]) -> Result<f64, String> {
     let pids = (1..=3).map(|id| member_pid(cluster, &format!("instance-{id}")));
     let pids = pids.collect::<Result<Vec<_>, _>>()?;

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 pub const SCENARIO: Scenario =
     Scenario { name: "serverless", size: ScenarioSize { seconds: 3, rounds: 100, scale: 100 }, measure };
 
-/// The length of the load period, in multiples of the scenario's duration. `IDLE_INTERVALS` is that of the idle period
-/// after it.
+/// The length of the load period, in multiples of the scenario's duration. `IDLE_INTERVALS` gives the length of the
+/// idle period that follows, in the same unit.
 const LOAD_INTERVALS: u32 = 5;
 const IDLE_INTERVALS: u32 = 20;
 

@@ -64,8 +64,8 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Measures one server. Returns the results of TPC-B, over the second half of the rounds, and of pgbench's select-only
-/// load.
+/// Measures one server. Returns two results: that of TPC-B and that of pgbench's select-only load. The TPC-B result
+/// covers only the second half of the rounds.
 fn measure_peer(run: &mut ScenarioRun<'_>, name: ServerKind) -> Result<[LoadResult; 2], String> {
     let ScenarioSize { seconds, rounds, scale } = run.size;
     let mut settings = vec![format!("shared_buffers={}kB", SMALL_CACHE_KB_PER_SCALE * scale)];

@@ -26,8 +26,9 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 /// The number of transactions in the short run, whose counts are subtracted from those of the long run.
 const SHORT_RUN_TRANSACTIONS: u32 = 100;
 const LONG_RUN_TRANSACTIONS: u32 = 1100;
-/// How many times a count that is too high is measured. Other processes can only increase a count (a thread that is
-/// preempted while it holds a lock makes other threads call futex), so the minimum is the server's true cost.
+/// How many times to measure a count that exceeds its limit. The minimum is taken as the server's true cost, because
+/// other processes can only increase a count. For example, a thread that is preempted while it holds a lock makes other
+/// threads call futex.
 const MAX_ATTEMPTS: usize = 3;
 
 /// A custom load that is not built into pgbench: an autocommit INSERT that takes its key from a sequence.

@@ -168,8 +168,8 @@ const PREDECESSOR_TRANSACTION: &str = "INSERT INTO hot VALUES (#, 0) / INSERT IN
     INSERT INTO t VALUES (#) / DELETE FROM marks WHERE id = -# / UPDATE hot SET n = 1 WHERE id = #";
 pub const DEPENDENT_UPDATE: &str = "UPDATE hot SET n = n + 1 WHERE id = #";
 
-/// The statements that a transaction runs after it has come to depend on another's commit that is not durable yet. Each
-/// response would be different without that commit.
+/// The statements that a transaction runs once it depends on another transaction's commit, while that commit is not
+/// durable yet. Each statement's response would be different without that commit.
 const DEPENDENT_SCRIPTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "COMMIT", "COMMIT"),
     (ALL_PROTOCOLS, "", "INSERT INTO history VALUES (#) / COMMIT", "COMMIT"),
@@ -228,8 +228,9 @@ fn dependent_case(dice: &mut SeededRng) -> Case {
     Case { clients, durable_condition: ROW_EXISTS_SQL }
 }
 
-/// Returns a random case. A case observes an asynchronous commit only if `is_late` is set, near the end of a seed.
-/// Doing so makes all commits synchronous for a while, which would hide bugs in later cases.
+/// Returns a random test case. Cases in which a client observes an asynchronous commit are chosen only if `is_late` is
+/// set, which means that the seed's run is nearly over. Such an observation makes all commits synchronous for a while,
+/// which would hide bugs in later cases.
 pub fn random_case(dice: &mut SeededRng, is_late: bool) -> Case {
     match dice.below(14) {
         10.. => dependent_case(dice),

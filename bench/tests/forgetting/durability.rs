@@ -215,8 +215,8 @@ impl TestMachine {
         matches!(self.server.host.instance.wait_event(pid), Some(("IO", "QuorumCommit")))
     }
 
-    /// Runs one case and adds any violations to `faults`. Returns the case's durable condition if a client has learned
-    /// of the commit.
+    /// Runs one test case and adds any violations to `faults`. If a client has learned of the commit, returns the SQL
+    /// condition that must then stay true even after a crash.
     fn run_case(
         &mut self,
         case: &Case,

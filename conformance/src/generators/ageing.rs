@@ -28,8 +28,8 @@ pub(super) const DRAIN_TRIGGER_LOG_SQL: &str = "DELETE FROM ageing.log RETURNING
 /// column of their table changes its type.
 pub(super) const DISCARD_PLANS_SQL: &str = "DISCARD PLANS";
 
-/// The number of steps before a logical replication subscription is first created. A server with a replication slot
-/// writes rows differently, so most steps run without a subscription.
+/// The number of random table changes (steps) before a logical replication subscription is first created. The delay
+/// lets most steps run without a subscription, because a server with a replication slot writes rows differently.
 const FIRST_SUBSCRIPTION_STEP: usize = 20;
 const SUBSCRIPTION_LENGTH_STEPS: usize = 40;
 const SUBSCRIPTION_PERIOD_STEPS: usize = 120;
@@ -57,8 +57,9 @@ struct Step {
 }
 
 impl TableAger {
-    /// Creates the state for applying random schema changes and maintenance to tables. `extra_kinds` are the kinds of
-    /// steps, in addition to [`steps::ROW_PRESERVING_STEPS`], that the generator's statements tolerate.
+    /// Creates the state for applying random schema changes and maintenance to tables. The changes are chosen from
+    /// [`steps::ROW_PRESERVING_STEPS`] and from `extra_kinds`, which lists further kinds that the calling generator's
+    /// statements tolerate.
     pub(super) fn new(
         servers: &Servers,
         seed: u64,
@@ -194,8 +195,8 @@ impl TableAger {
         Ok(None)
     }
 
-    /// Fills in a step template and runs it on PostgreSQL. Returns `None` if the step does not apply to the table. That
-    /// includes DDL that PostgreSQL rejects, and keys that it finds too large.
+    /// Fills in the SQL template of a random table change, and runs it on PostgreSQL. Returns `None` if the change does
+    /// not apply to the table, for example if PostgreSQL rejects the DDL or finds a key too large.
     fn try_on_postgres(
         &mut self,
         table: &Table,

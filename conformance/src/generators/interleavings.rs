@@ -1,8 +1,8 @@
 //! Randomly interleaves the statements of two transactions, at each isolation level.
 //!
 //! It compares the results, which statements block, and the final contents of the tables. When a statement blocks, the
-//! other transaction ends. So there are no deadlocks, and nothing depends on which rows a plan locked before it
-//! blocked.
+//! test ends the other transaction. So there are no deadlocks, and nothing depends on which rows a plan locked before
+//! it blocked.
 
 mod statements;
 
@@ -107,7 +107,8 @@ impl InterleavingRun {
         )
     }
 
-    /// Runs a statement on both servers. If it blocks, the other session runs `release`. Returns whether it blocked.
+    /// Runs a statement in session `who` on both servers, and returns whether it blocked. If it blocks, the other
+    /// session runs the SQL in `release` to unblock it.
     fn run_step(&mut self, who: usize, statement: &str, release: &str) -> Result<bool, String> {
         let [theirs, ours] = &mut self.sessions[who];
         theirs.send(statement)?;

@@ -1,8 +1,8 @@
 //! Runs schema changes and maintenance commands concurrently with other statements.
 //!
-//! A case pauses a statement at a named point, starts a command and a third session, and then resumes the statement.
-//! Pausing uses only locks, so PostgreSQL can run the same script. Every case ends with a check of indexes and
-//! constraints.
+//! A case pauses an application statement at a named point. It then starts a DDL or maintenance command in a second
+//! session and other work in a third, and finally resumes the statement. Pausing uses only locks, so PostgreSQL can run
+//! the same script. Every case ends with a check of indexes and constraints.
 
 mod case;
 mod commands;

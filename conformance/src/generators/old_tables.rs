@@ -115,8 +115,9 @@ fn dump_and_restore(servers: &Servers) -> Result<(), String> {
     psql.wait().and(written).map_err(explain)
 }
 
-/// Removes from a dumped partition key the legacy operator classes of storage format 4, which PostgreSQL lacks. Rows
-/// may then be in other partitions, which the comparison ignores.
+/// Takes a line of a dump, and removes from its partition key the legacy operator classes of storage format 4, which
+/// PostgreSQL lacks. PostgreSQL may then put rows in different partitions than Redoubt, but the comparison ignores
+/// that.
 fn with_default_opclasses(line: &str) -> String {
     match line.split_once(" redoubt_format_4.").filter(|_| line.starts_with("PARTITION BY")) {
         Some((before, rest)) => {

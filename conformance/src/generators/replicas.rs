@@ -24,8 +24,9 @@ const PREFER_DATAFUSION_SQL: &str = "SET LOCAL redoubt.datafusion_above_cost = 0
 /// A statement that makes all earlier log records durable, including those of open transactions.
 const FLUSH_STATEMENT: &str = "COMMENT ON SCHEMA replicas IS 'a mark'";
 const TABLES_PER_ROUND: usize = 3;
-/// The minimum number of times per round that the replicas are synchronized with the writer and compared. Each recorded
-/// query is run at only one in this many of those points.
+/// The minimum number of sync points in one round of replica checks. At a sync point, the replicas catch up with the
+/// writer and their results are compared with the writer's. The recorded queries are split into this many sets, and
+/// each sync point runs one set.
 const MIN_SYNC_POINTS: usize = 4;
 /// The number of scans needed to cache a table. The column cache loads a changed block only after eight scans have read
 /// its page.
@@ -79,7 +80,8 @@ impl ReplicaChecker {
             .map(ReplicaChecker)
     }
 
-    /// Records a query, with its settings, to be run on the replicas later. Statements that write are skipped then.
+    /// Records a query, with its settings, to be run on the replicas later. A recorded statement that writes is skipped
+    /// when its turn comes.
     pub(super) fn record_query(&mut self, text: &str, extract_rows: RowExtractor) {
         if let Some(sessions) = &mut self.0 {
             sessions.recorded_queries.push(Query { text: text.into(), extract_rows });
@@ -93,8 +95,8 @@ impl ReplicaChecker {
         sessions.map_or(Ok(()), |sessions| sessions.run_round(tables, tally))
     }
 
-    /// Runs one query on the replicas while the generator's own transactions, described by `script`, are in progress.
-    /// They must not hold an exclusive lock on any table.
+    /// Runs one query on the replicas while the generator's own transactions are in progress. `script` describes those
+    /// transactions. They must not hold an exclusive lock on any table.
     pub(super) fn check_now(
         &mut self,
         text: &str,

@@ -202,8 +202,8 @@ impl DdlGenerator {
         self.fill_template(SETUP_TEMPLATE, 0)
     }
 
-    /// Passes the next statements to `run`, which returns whether they succeeded. Returns true if the step was a
-    /// change, and false if it was a definition.
+    /// Passes the next statements of a random DDL sequence to `run`, which returns whether they succeeded. Returns true
+    /// if the step altered an existing object, and false if it defined a new one.
     pub fn run_step(
         &mut self,
         step: usize,
@@ -318,8 +318,8 @@ impl DdlRunner<'_> {
     }
 }
 
-/// Dumps the two schemas as SQL, without psql's commands and without emptying the search path: PostgreSQL's own dump
-/// cannot qualify the operator of USING or NULLIF.
+/// Dumps the two test schemas as SQL, without psql's commands. The dump does not empty the search path as pg_dump's
+/// output does, because PostgreSQL cannot schema-qualify the operator of USING or NULLIF.
 fn dump(servers: &Servers, port: u16) -> Result<String, String> {
     Ok(servers
         .dump(port, &["--inserts", "-n", "app|lib"])?

@@ -7,11 +7,12 @@ use crate::side_by_side::{query_rows, rows_as_text};
 /// Lists the settings that enable rewrites. The list comes from the server, so a new setting is tested automatically.
 pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
 
-/// Settings that are off by default. They are switched on whenever others may be switched off.
+/// Planner settings that are off by default. The test switches them on in the runs in which it may switch other planner
+/// settings off.
 const SETTINGS_OFF_BY_DEFAULT: [&str; 2] = ["enable_partitionwise_join", "enable_partitionwise_aggregate"];
 
-/// Sets the batch size for a seed. Seeds alternate between the default and small batches, which end within the
-/// generators' small tables.
+/// Sets the batch size for a seed. Seeds alternate between the default size and a small one. With the small size, even
+/// the generators' small tables span several batches.
 pub(super) fn set_batch_rows(servers: &super::Servers, seed: u64) -> Result<(), String> {
     const BATCH_ROWS_SETTING: &str = "redoubt.batch_rows";
     // Every third seed uses an old data directory, so the rotation is shifted to give those seeds every batch size too.

@@ -70,8 +70,8 @@ fn random_settings(rng: &mut SeededRng) -> String {
     off.map(|method| format!("SET enable_{method} = off; ")).collect()
 }
 
-/// Compares a statement with PostgreSQL in the row executor, then in DataFusion (which may reject it), and then as a
-/// deparsed view. Returns the text that determined the outcome, and the outcome.
+/// Compares a statement's result with PostgreSQL's in three ways: in the row executor, in DataFusion (which may reject
+/// it), and as a deparsed view. Returns the SQL text that determined the outcome, and the outcome.
 fn check_statement(
     both: &mut SessionPair,
     definitions: &mut ViewChecker,

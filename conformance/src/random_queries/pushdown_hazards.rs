@@ -1,8 +1,9 @@
-//! Generates joins with subqueries that merge or filter out rows. The join condition may distinguish equal keys, and
-//! may fail on the filtered rows, so the result changes if it is pushed into the subquery.
+//! Generates joins with subqueries that merge or filter out rows. Pushing the join condition into such a subquery would
+//! change the result. The condition may distinguish keys that the subquery merges, or raise an error on rows that it
+//! filters out.
 //!
-//! The plan determines which of several equal values represents a group. But `sought` contains each variant once, and
-//! no result shows the variant.
+//! The plan determines which of several equal values represents a group. Results do not depend on that choice, because
+//! the table `sought` contains each of the equal values once, and no query outputs the value.
 
 use super::RandomQueries;
 use super::nesting::SETTINGS;

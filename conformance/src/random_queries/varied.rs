@@ -14,8 +14,8 @@ impl RandomQueries {
         query
     }
 
-    /// Returns a SELECT of two integers that uses a construct which planners tend to get wrong. `rows` is the FROM and
-    /// WHERE clauses, which provide the columns `own`.
+    /// Returns a SELECT of two integers that uses a construct which planners tend to get wrong. `rows` is the text of
+    /// its FROM and WHERE clauses, and `own` lists the columns that they provide.
     pub(super) fn select_with_extra_construct(
         &mut self,
         own: &[String],

@@ -309,8 +309,8 @@ fn compare_executors(server: Server) {
     }
 }
 
-/// Checks which side of a two-key join is hashed. The hash table must not be built from the many rows of the large
-/// table that remain after the first join.
+/// Checks that a join on two keys builds its hash table from the smaller side. The query has two joins, and many rows
+/// of the large table `sales` remain after the first. Those rows must not be hashed.
 #[test]
 fn a_join_on_two_keys_hashes_the_smaller_side() {
     let server = start(&[]);

@@ -58,8 +58,8 @@ fn a_copy_keeps_the_archive_that_came_with_it() {
     assert_eq!(count_backup_entries(&copied, "restore_points"), 1);
 }
 
-/// Checks that standbys stop when two disk snapshots of a primary write to the same archive. Such snapshots cannot be
-/// distinguished by their path, so the test swaps two volumes in one directory.
+/// Checks that standbys stop when two disk snapshots of a primary write to the same archive. Real disk snapshots have
+/// the same path as the original. To simulate that, the test swaps two volumes in one directory.
 #[test]
 fn standbys_stop_when_two_snapshots_claim_an_archive() {
     let (home, archive) = create_stopped_primary("twins");
@@ -115,8 +115,8 @@ fn a_store_that_was_rolled_back_is_refilled() {
     verify_archive(&archive).expect("sound again");
 }
 
-/// Checks that a primary that cannot archive keeps its log, and that this shows in the lag. The primary reaches its
-/// archive through a symbolic link, which is then broken. The standby can still read the archive.
+/// Checks that a primary that cannot archive keeps its log, and that the reported lag shows the problem. The primary
+/// reaches its archive through a symbolic link, which the test breaks. The standby can still read the archive.
 #[test]
 fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
     let ((home, archive), port) = (create_stopped_primary("cut-off"), unused_port());

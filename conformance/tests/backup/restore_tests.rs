@@ -23,8 +23,8 @@ fn archiver_status(dir: &Path) -> Value {
     cluster_status(dir)["writer"]["archiver"].clone()
 }
 
-/// Asserts that the restore test fails without recording a success, and that the base backup which it starts repairs
-/// the archive.
+/// Asserts that a restore test fails with `reason` and records no success. The failure must trigger a new base backup,
+/// after which a second restore test must pass.
 fn assert_damage_detected(dir: &Path, reason: &str) {
     let (before, bases) = (archiver_status(dir)["proven"].clone(), count_backup_entries(dir, "base_backups"));
     let said = run_restore_test(dir).expect_err(reason);

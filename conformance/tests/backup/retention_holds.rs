@@ -1,4 +1,5 @@
-//! Tests the retention holds of on-demand clones that were killed or deleted.
+//! Tests the retention holds of on-demand clones that were killed or deleted. A hold keeps the parent's archive from
+//! expiring data that the clone still reads.
 
 use crate::paused::PausedCommand;
 use crate::{

@@ -8,7 +8,8 @@ use redoubt_conformance::{Server, read_metrics, unused_port};
 use std::fs;
 use std::time::Instant;
 
-/// Starts a server with scrubbing off. Once it is on, the pause between two passes is 1/32 of the retention time.
+/// Starts a server with archive scrubbing off. If the test turns scrubbing on later, the pause between two scrub passes
+/// is 1/32 of the retention time.
 fn start_without_scrubbing(home: &DataDir, port: u16) -> Server {
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let settings =

@@ -24,8 +24,8 @@ fn an_extension_from_files_works_on_a_reader_and_is_updated_there_after_a_failov
     cluster.connect_reader().check(checked, "20||0");
 }
 
-/// Checks that a scheduled job takes effect exactly once when the writer dies. Three job runs are interrupted: before
-/// the commit, between the commit and the record of the run, and between two commits.
+/// Checks that a scheduled job takes effect exactly once when the writer dies. Three job runs are interrupted: one
+/// before it commits, one after it commits but before the run is recorded, and one between two of its commits.
 #[test]
 fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
     let cluster = Cluster::start(1, &[PRELOAD_CRON_SETTING]);

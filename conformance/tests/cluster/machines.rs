@@ -139,8 +139,8 @@ impl Drop for MachineCluster {
     }
 }
 
-/// Waits for a writer on a machine other than `not`, with `readers` readers, by querying the machine `through`. Returns
-/// the writer's machine.
+/// Waits until the cluster has a writer with at least `readers` readers, and returns the writer's machine. A writer on
+/// machine number `not` does not count. The queries are sent to machine number `through`.
 fn wait_for_writer(through: usize, not: usize, readers: usize) -> usize {
     let sql = format!(
         "SELECT right(aurora_db_instance_identifier(), 1) FROM pg_stat_replication WHERE state = 'streaming' HAVING count(*) >= {readers}"

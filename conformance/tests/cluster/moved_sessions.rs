@@ -160,8 +160,8 @@ fn session_state_is_moved_but_a_terminated_session_is_not() {
     stale.check("EXECUTE p", "42P01 relation \"dropped\" does not exist");
 }
 
-/// Checks that a failover requested through the writer's console does not wait for that request to finish. If the
-/// writer waited for its console's request, the failover would take longer than the router keeps sessions waiting.
+/// Checks that a failover requested through the writer's web console does not wait for that HTTP request to finish.
+/// Otherwise the failover would outlast the time for which the router keeps sessions waiting.
 #[test]
 fn the_writers_console_fails_over_without_waiting_for_itself() {
     const CONSOLE_PORT_OFFSET: u16 = 20;

@@ -235,8 +235,9 @@ fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
     holder.check("SELECT pg_advisory_unlock(1)", "t");
 }
 
-/// Checks that a list of sessions left over from a switchover (the session manifest) does not affect a later writer. A
-/// writer of release 0.4.0 does not consume the list, nor does one whose metadata store fails at that moment.
+/// Checks that a list of sessions left over from a switchover (the session manifest) does not affect a later writer.
+/// The new writer normally consumes the list. It is left over if that writer runs release 0.4.0, or if the metadata
+/// store fails at that moment.
 #[test]
 fn an_unconsumed_session_manifest_does_not_affect_a_later_writer() {
     let cluster =

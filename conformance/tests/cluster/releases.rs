@@ -15,7 +15,8 @@ const CREATE_DOCUMENTS_SQL: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (
     CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
     INSERT INTO d SELECT jsonb_build_array(n) FROM generate_series(1, 20) n; CREATE VIEW v AS TABLE d";
 
-/// Changes to make after an upgrade. One of them has no commit record, so a separate log record holds its time.
+/// SQL changes to make after an upgrade. One of them writes no commit record, so its timestamp goes into a separate log
+/// record.
 const POST_UPGRADE_CHANGES_SQL: &str =
     "CREATE SEQUENCE s; COMMIT; SELECT setval('s', 7); COMMIT; CREATE TABLE later AS SELECT 1";
 const READ_CHANGES_QUERY: &str = "SELECT last_value FROM s, later";

@@ -24,8 +24,8 @@ const NAMESPACE_SETUP_SCRIPT: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4
 struct Disk(PathBuf);
 
 impl Disk {
-    /// Runs the calling test again in private namespaces, whose mount, network and processes are cleaned up with them.
-    /// Returns the disk in the inner run, and `None` in the outer one.
+    /// Runs the calling test again as a child process in private namespaces, so that its mounts, network and processes
+    /// are cleaned up automatically. Returns the disk in the child process, and `None` in the parent.
     fn with_size(size: &str) -> Option<Disk> {
         if let Some(path) = std::env::var_os(DISK_ENV_VAR) {
             return Some(Disk(path.into()));

@@ -48,7 +48,7 @@ enum Fault {
     ClockJumps,
 }
 
-/// All faults. No pair of different ones destroys more than one zone and one more node.
+/// All kinds of fault. Any two different faults together destroy at most one availability zone plus one storage node.
 const FAULTS: [Fault; 17] = {
     use Fault::*;
     [
@@ -222,8 +222,9 @@ impl FaultTest {
         self.archive.undo_damage();
     }
 
-    /// Runs a restore test, and repeats it if a failover interrupts it. It may find only injected damage, and the
-    /// cluster must recover from that.
+    /// Runs `ctl backup drill` (the restore test), retrying until it succeeds, for example after a failover. A failed
+    /// verification fails the test, unless it reports damage that the test injected (`has_damage`). The cluster must
+    /// recover from such damage.
     fn run_restore_test(&self, has_damage: bool) {
         let words = manual::documented_command("ctl backup drill", &[("-D", &instance_dir(2))]);
         retry_until_ok(&words, || {
@@ -311,7 +312,7 @@ impl FaultTest {
         }
     }
 
-    /// Restores everything that can be restored, and then follows the manual's repair procedure.
+    /// Undoes every injected fault that can be undone, and then follows the manual's repair procedure.
     fn repair(&mut self, round: &Round) {
         MACHINES.into_iter().for_each(|machine| network::set_partitioned(machine, false));
         self.archive.clear_faults();

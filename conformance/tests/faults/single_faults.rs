@@ -149,8 +149,8 @@ impl Cluster {
         self.restart("writer");
     }
 
-    /// Corrupts bytes in a node's log and page images. The index is spared, because damage to it might be found much
-    /// later and count as a third lost copy.
+    /// Corrupts bytes in a storage node's log and page images, but not in its index. Damage to the index might be found
+    /// only during a later fault, when two other copies are already unavailable.
     fn flip_bytes(&mut self, clients: &WriteClients, _: [u64; 2]) {
         send_signal(&self.disk.0, "node-1", "-STOP");
         let folders = ["pages", "log"].map(|folder| self.disk.0.join("node-1/data").join(folder));

@@ -187,8 +187,8 @@ impl Operation {
         self.steps.iter().flat_map(|steps| steps.split_whitespace()).collect()
     }
 
-    /// Checks that the operation is rejected without enough space and ends no session, and that with enough space it
-    /// passes the listed steps.
+    /// Checks that an operation without enough disk space is rejected and ends no session. Also checks that, with
+    /// enough space, the operation goes through its listed steps.
     fn check_space_requirement(&self, setup: &SharedSetup) {
         let mut stage = setup.fixture(self.prepare);
         let mut session = stage.server_if_alive().map(PsqlSession::start);

@@ -33,8 +33,8 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
     wait_for_rows(&server, "pg_stat_database WHERE sessions_killed = 2 AND sessions > 5");
 }
 
-/// Checks that a background worker does not prevent an owner from dropping a database. Autovacuum stands in for the
-/// worker that prints the history's plans, which runs too briefly to catch.
+/// Checks that a background worker does not prevent an owner from dropping a database. The worker of interest formats
+/// plans for the statement history, but it runs too briefly to catch. So the test uses autovacuum instead.
 #[test]
 fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
     let server = start(&["autovacuum_naptime=1"]);
@@ -50,8 +50,8 @@ fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
     assert_eq!(PsqlSession::start(&server).run("SET ROLE ann; DROP DATABASE hers (FORCE);"), "00000");
 }
 
-/// Checks that the recorded statement history contains no literal values. Each message is blocked on a lock until it
-/// has been sampled.
+/// Checks that the recorded statement history contains no literal values. Each test statement is kept waiting on a lock
+/// until the history has sampled it.
 #[test]
 fn the_history_holds_no_constants() {
     let server = start(&["autovacuum=off"]);

@@ -36,8 +36,8 @@ fn spawn_pgbench(server: &Server, arguments: &[&str]) -> Child {
     command.spawn().expect("pgbench starts")
 }
 
-/// Runs TPC-B until at least `chunks` log chunks are in use, and at least one more than before. Then kills the server
-/// under load.
+/// Runs TPC-B until the log uses at least `chunks` chunks, and has grown by at least one chunk during this call. Then
+/// kills the server under load.
 fn load_and_kill((server, metrics_port): (Server, u16), chunks: u64) {
     let in_use = || -> u64 {
         let [in_use] = read_metrics(metrics_port, ["redoubt_log_chunks"]).expect("the server counts");

@@ -22,9 +22,9 @@ const SAMPLE_COUNT: u64 = 12;
 /// The number of consecutive samples whose minimum is taken as the directory size.
 const SAMPLES_PER_SIZE: usize = 3;
 const CLIENT_COUNT: u64 = 8;
-/// The number of transactions between two samples when no duration is given. A node's page store reaches its final size
-/// only once it has rewritten all pages of the accounts table at once, which takes about 80,000 transactions. That must
-/// happen well within the first half of the run.
+/// The number of transactions between two samples of the directory size, when no duration is given. It is chosen so
+/// that the nodes' page stores reach their final size well within the first half of the run. That takes about 80,000
+/// transactions, by which time a store has rewritten all pages of the accounts table at once.
 const TRANSACTIONS_PER_SAMPLE: u64 = 16_000;
 
 /// The duration, data size and settings of a run.

@@ -21,8 +21,9 @@ const ARGUMENT_SIZES: [u32; 3] = [10_000, 100_000, 400_000];
 /// The CPU times after which a statement is cancelled, each in a separate run. A function's later phase may ignore a
 /// cancel even if its first phase does not.
 const CANCEL_DELAYS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(1200)];
-/// The memory growth at the medium argument size above which a statement is also run at the large size. There it fails
-/// if it allocates eight times the size of its arguments without a memory check.
+/// A statement whose memory grows by at least this much with medium-sized arguments is also run with large ones. That
+/// run fails the test if the statement allocates eight times the size of its arguments without checking the memory
+/// limit.
 const LARGE_GROWTH_KB: u64 = 14 << 10;
 
 #[test]
@@ -35,8 +36,8 @@ fn a_sample_of_the_functions_handles_large_arguments() {
     call_all_functions("", 293, None);
 }
 
-/// Calls every `stride`th function whose name matches. Given a reference server, also lists the calls that are slow
-/// here but fast there.
+/// Calls every `stride`th function whose name matches. If a reference PostgreSQL server is given, also lists the calls
+/// that are slow in Redoubt but fast in PostgreSQL.
 fn call_all_functions(pattern: &str, stride: u32, mut reference: Option<Reference>) {
     let dir = scratch_dir("sweep").join("data");
     let cases = prepare_calls(&dir, pattern, stride);

@@ -114,7 +114,8 @@ fn a_timeout_interrupts_a_scan_of_dead_rows() {
     });
 }
 
-/// Returns the result of `sql`, which must block on a transaction that has run `before` and then runs `after`.
+/// Runs `before` in one transaction, and then `sql` in another session, where it must block. The first transaction then
+/// runs `after`. Returns the result of `sql`.
 fn result_after_blocking(port: u16, before: &str, sql: &str, after: &str) -> String {
     let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::open_session(port));
     assert_eq!(query_summary(&mut holder, &format!("BEGIN; {before}")), "");

@@ -168,8 +168,8 @@ fn check_generator(name: &str) {
     }
 }
 
-/// Runs a script generator, and also checks that its scripts triggered the expected events. A mistake in a grammar
-/// would fail identically on both servers.
+/// Runs a script generator, and also checks that its scripts triggered the expected events. Comparing the servers is
+/// not enough, because scripts from a faulty grammar would fail identically on both.
 fn check_scripts(name: &str, divisor: usize, expected: &[&str]) {
     const SYNTAX_ERROR: &str = "42601";
     let Some(mut pair) = ServerPair::for_major(15) else { return };

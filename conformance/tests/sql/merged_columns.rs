@@ -16,7 +16,8 @@ fn start_servers(name: &str) -> impl Iterator<Item = Server> {
     })
 }
 
-/// Checks the rows of a query, of a view of it, and of both forms of the view's definition in strict mode.
+/// Checks the rows of a query, and of a view defined by that query. Also runs both printed forms of the view's
+/// definition in strict mode, and checks their rows.
 fn check_view(server: &Server, query: &str, expected: &str) {
     let rows = |query: &str| format!("SELECT string_agg(q::text, ' ' ORDER BY q::text) FROM ({query}) q");
     assert_eq!(server.psql(&rows(query)), expected, "{query}");

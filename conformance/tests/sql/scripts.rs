@@ -82,8 +82,8 @@ fn rechecking_every_row_and_looking_ahead_do_not_change_results() {
     assert_eq!(server.psql("UPDATE t SET n = nextval('s') RETURNING n"), "2");
 }
 
-/// Checks the scripts on moved expressions and unread values on version 18. PostgreSQL 18 gives the same output for
-/// them as PostgreSQL 15.
+/// Runs the scripts `moved_expressions.sql` and `unread_values.sql` on a version 18 cluster. PostgreSQL 18 gives the
+/// same output for them as PostgreSQL 15.
 #[test]
 fn moved_expressions_and_unread_values_give_the_same_results_on_18() {
     const TOPICS: [&str; 2] = ["moved_expressions.sql", "unread_values.sql"];
@@ -91,8 +91,8 @@ fn moved_expressions_and_unread_values_give_the_same_results_on_18() {
     check_scripts(script_paths().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
 }
 
-/// Checks the scripts on how statements finish on version 18. PostgreSQL 18 gives the same output for them as
-/// PostgreSQL 15.
+/// Runs the scripts that test how statements finish, using a version 18 cluster. PostgreSQL 18 gives the same output
+/// for them as PostgreSQL 15.
 #[test]
 fn statements_finish_the_same_way_on_18() {
     const TOPICS: [&str; 3] = ["ddl_beside_statements.sql", "loop_batches.sql", "statements_left_early.sql"];

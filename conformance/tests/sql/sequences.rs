@@ -12,7 +12,8 @@ const ROUNDS: usize = 6;
 const VALUES_BEFORE_KILL: u64 = 300;
 
 /// Fetches sequence values until the server dies, some of them in transactions that are rolled back. A value counts
-/// once the end of its transaction has been acknowledged to the client, whether by commit or rollback (decision 16).
+/// once the client has received the acknowledgement of its transaction's commit or rollback
+/// (`docs/decisions/0016-sequences-are-durable-with-their-transaction.md`).
 fn fetch_values(server: &Server, client: usize, taken: &AtomicU64) -> Vec<i64> {
     let mut session = PsqlSession::start(server);
     let mut values = Vec::new();

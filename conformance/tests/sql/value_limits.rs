@@ -102,8 +102,8 @@ fn long_operator_chains_in_a_tsquery_are_handled() {
     }
 }
 
-/// Returns a DO block that builds and runs a statement of `n` parts. Each part is formatted with its own number, the
-/// previous one and the next one.
+/// Returns a DO block that builds and runs a statement of `n` parts. Each part is the template `part`, formatted with
+/// three numbers: the part's own index, the previous index and the next index.
 fn generated_statement(head: &str, part: &str, n: u32, tail: &str) -> String {
     let parts =
         format!("SELECT string_agg(format('{part}', i, i - 1, i + 1), '') FROM generate_series(1, {n}) i");

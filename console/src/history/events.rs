@@ -169,8 +169,8 @@ impl RecentEvents {
 
 impl RecentEventsInner {
     /// Adds an event, evicting the oldest of its kind if there are too many. All instances evict the same events, so
-    /// that their lists converge. An event that this process is recording is never the one evicted, even if the clock
-    /// was set back.
+    /// that their lists converge. If this process is recording the new event itself, that event is never evicted here,
+    /// even if a clock change makes it look oldest.
     fn add(&mut self, event: Event) {
         if self.events.iter().any(|known| known.is_same_or_newer(&event)) {
             return;

@@ -11,8 +11,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The possible widths of a chart's bars, in seconds. Each is a multiple of every shorter interval at which summaries
-/// are stored, so that no summary is split between bars.
+/// The possible widths of a chart's bars, in seconds. Summaries are stored for intervals of several lengths. Each width
+/// is a multiple of every such length below it, so that no summary is split between bars.
 const BAR_WIDTHS_S: [u64; 11] = [1, 2, 5, 10, 30, 60, 180, 600, 1200, 3600, 7200];
 const MAX_BARS: u64 = 120;
 const MAX_LAYERS: usize = 9;

@@ -16,8 +16,8 @@ pub const PAGE_BYTES: usize = 8000;
 pub const SLOT_COUNT: u64 = FIRST_TEXT_SLOT + 2 * TEXT_SLOT_COUNT;
 
 pub(super) const WEEK_S: u64 = 7 * 86_400;
-/// The resolutions at which summaries are stored, finest first. Each has two more pages than its retention needs, for
-/// the partial intervals at both ends.
+/// The resolutions at which summaries are stored, finest first. Each resolution has two more pages than its retention
+/// period needs, for the partial intervals at both ends of that period.
 pub(super) const TIERS: [RetentionTier; 4] = [
     RetentionTier { interval_s: 10, retention_s: 3600, first_slot: 0 },
     RetentionTier { interval_s: 60, retention_s: 86_400, first_slot: 362 },
@@ -52,7 +52,8 @@ pub(super) struct IntervalSummary {
     pub summary: Summary,
 }
 
-/// A stored SQL or plan text, as its key, the time until which a summary refers to it, and the text.
+/// A stored SQL or plan text. The fields are its key, its expiry time (until which some summary refers to it), and the
+/// text itself.
 type SavedText = (TextKey, u64, String);
 /// The text pages that one request has read so far, by slot. A search may look up thousands of texts.
 pub(super) type TextPageCache = BTreeMap<u64, Vec<SavedText>>;

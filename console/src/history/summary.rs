@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 /// The maximum number of statements in a summary, and of values in each dimension.
 pub(super) const MAX_ROWS: usize = 50;
 
-/// Identifies a statement by role, database and query ID. The all-zero key collects the statements that were trimmed.
+/// Identifies a statement by role, database and query ID. The all-zero key collects the totals of the statements that
+/// were dropped from a summary to limit its size.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StatementKey(pub u32, pub u32, pub i64);
 
@@ -111,8 +112,8 @@ pub struct Summary {
     /// The statements that caused the most load.
     #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
     pub statements: BTreeMap<StatementKey, StatementStats>,
-    /// Sample counts for the dimensions other than the statement, keyed by dimension, role and value. Trimmed entries
-    /// are counted under role 0.
+    /// The number of activity samples, keyed by dimension, role, and the dimension's value. The statement dimension is
+    /// not included. Entries that were dropped to limit the summary's size are counted under role 0.
     #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
     pub(super) load: BTreeMap<(Dimension, u32, String), u64>,
     /// For each instance, the sums of its metrics in the order of [`Metric`].

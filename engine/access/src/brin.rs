@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 /// The TID stored in every entry. It matches no row, so vacuum never removes these entries.
 const DUMMY_TID: Tid = Tid { block: BlockNo::MAX, slot: 0 };
-/// The length of an entry's key. The key of a provisional entry is one byte longer.
+/// The length of an entry's key. The key is one byte longer in a provisional entry, whose summary does not come from a
+/// scan of its block range.
 const KEY_BYTES: usize = 18;
 
 /// An open BRIN index.

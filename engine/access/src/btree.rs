@@ -168,8 +168,8 @@ impl BTree {
         Ok((block, level))
     }
 
-    /// Allocates and pins a block for a new node, reusing a free block if there is one. The caller must then call
-    /// [`BTree::mark_block_used`] or [`BTree::release_unused_block`]; until then vacuum ignores the block.
+    /// Allocates and pins a block for a new node, reusing a free block if there is one. Vacuum ignores the block until
+    /// the caller calls [`BTree::mark_block_used`] or [`BTree::release_unused_block`], one of which is required.
     fn allocate_block(&self) -> PgResult<(BlockNo, PinnedPage)> {
         if let Some(block) = self.free_blocks.allocate() {
             return Ok((block, self.pin(block)?));

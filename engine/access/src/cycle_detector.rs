@@ -4,7 +4,8 @@ use redoubt_buffer::{BlockNo, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_page::Page;
 
-/// The number of steps allowed beyond the index's block count, since replay can reuse a block during a traversal.
+/// How many more steps a traversal may take than the index has blocks. On a read replica, replay can reuse a block
+/// during a traversal, so the same block may be visited again.
 const EXTRA_STEPS_ALLOWED: BlockNo = 64;
 
 /// Counts the nodes that a traversal has visited, to detect link cycles. In a valid index, no node is visited twice.

@@ -278,8 +278,8 @@ impl Engine {
     }
 
     /// Like [`Engine::sweep_storage`], but cheaper, for use after a transaction that created or dropped a relation. It
-    /// examines the oldest creations and drops first, and stops after several whose outcome is not final yet. Otherwise
-    /// a long-lived snapshot would make every such commit more expensive.
+    /// examines the oldest creations and drops first, and stops after several whose outcome is not final yet. A
+    /// long-lived snapshot lets those pile up, and examining all of them would slow down each such transaction.
     ///
     /// # Errors
     /// Returns any error from the volume.

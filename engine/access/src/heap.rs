@@ -138,9 +138,9 @@ impl Heap {
         self.is_temporary.load(Ordering::Relaxed)
     }
 
-    /// Returns the transaction ID to use for a change to this heap. Unless the heap is temporary or an overflow fork,
-    /// also makes the commit wait for durability. An overflow fork is exempt because a TOAST value changes only
-    /// together with its row, and the change to the row makes the commit wait if necessary.
+    /// Returns the transaction ID to use for a change to this heap. Also makes the commit wait for durability, unless
+    /// the heap is temporary or an overflow fork (TOAST storage). A TOAST value changes only together with its row, and
+    /// the change to the row already makes the commit wait if necessary.
     #[inline]
     fn xid_for_write(&self, txn: &Txn) -> PgResult<Xid> {
         if self.is_temporary() || self.is_overflow { txn.xid_for_temporary_work() } else { txn.xid() }

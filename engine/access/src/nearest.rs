@@ -22,8 +22,8 @@ const VECTOR_CHUNK_BYTES: usize = 1960;
 /// The factor by which the number of HNSW candidates or IVFFlat lists to examine grows each time that a search is
 /// repeated to find more rows.
 const WIDTH_GROWTH_FACTOR: usize = 4;
-/// The lower and upper bound on the row limit of one search round. A nearest-neighbour search runs another round
-/// whenever it needs more rows.
+/// The minimum and maximum for the number of rows that one round of a nearest-neighbour search may keep. The search
+/// runs another round whenever it needs more rows.
 const ROWS_PER_ROUND_LIMITS: (usize, usize) = (40, 1 << 18);
 
 /// An open HNSW or IVFFlat index.

@@ -104,8 +104,8 @@ impl<'a> TupleRef<'a> {
     }
 
     /// Returns the value of the system column `xmax`. This is [`TupleRef::xmax`] if that is set. Otherwise it is `xmin`
-    /// if the transaction that created this version had locked the previous one, which clients use to detect the rows
-    /// that ON CONFLICT updated.
+    /// if the transaction that created this version had locked the previous one. Clients rely on that second case to
+    /// detect the rows that ON CONFLICT updated.
     pub fn reported_xmax(self) -> Xid {
         if !self.xmax().is_valid() && self.has_flag(mask::LOCKED_BY_UPDATER) {
             self.xmin()

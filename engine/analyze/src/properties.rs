@@ -29,9 +29,9 @@ pub use text_casts::{
 const MAX_NUMERIC_OPERANDS: usize = 32;
 
 impl Call {
-    /// Whether the call can be evaluated ahead of execution, for example for an estimate, with any error ignored. It
-    /// must not be volatile, have side effects, or reach user code, as some functions do through views and domains. An
-    /// error in user code cannot be ignored without a rollback.
+    /// Whether the call can be evaluated ahead of execution, for example for an estimate, with any error ignored. The
+    /// call must not be volatile or have side effects. It must not run user code either, because an error in user code
+    /// cannot be ignored without a rollback. Some built-in functions run user code through views and domains.
     pub fn is_safe_to_evaluate_early(&self) -> bool {
         !self.properties.is_volatile()
             && matches!(self.properties.effect, FunctionEffect::ReadsSettings | FunctionEffect::Independent)
@@ -218,8 +218,8 @@ pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
 }
 
 /// Whether an expression gives the same result for values of `key` that are equal but not identical, such as `1.0` and
-/// `1.00`. This holds if it uses the key only in NULL tests and in calls accepted by `compares_alike`, which tests
-/// whether a call uses the same notion of equality.
+/// `1.00`. This holds if the expression uses the key only in NULL tests and in calls that `compares_alike` accepts.
+/// That callback tests whether a call uses the key's notion of equality.
 pub fn respects_equality(expr: &Expr, key: &Expr, compares_alike: &dyn Fn(&Call) -> bool) -> bool {
     fn strip_relabel(expr: &Expr) -> &Expr {
         if let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr {

@@ -273,8 +273,8 @@ pub enum RteKind {
         index: usize,
         /// Whether the reference is in the CTE's recursive term, and so reads the working table.
         self_reference: bool,
-        /// The outer-query values that the CTE's query refers to. The planner fills this in when it moves the CTE's
-        /// definition out of the tree, so that the dependency on the outer row stays visible.
+        /// The values of outer queries that the CTE's query refers to. The planner fills this in when it removes the
+        /// CTE's definition from the query tree. The CTE reference then still shows that it depends on the outer row.
         outer: Vec<Expr>,
     },
     /// The `excluded` row of ON CONFLICT DO UPDATE.

@@ -423,8 +423,8 @@ pub struct OrderKey {
 /// A window function call.
 #[derive(Clone, Debug)]
 pub struct WindowFunc {
-    /// The ID that decides whether identical calls share one evaluation. It is unique if the call has a volatile
-    /// argument, and otherwise the same for all window calls of the query level.
+    /// An ID that decides whether identical window calls share one evaluation, which they do if their IDs are equal. A
+    /// call with a volatile argument has a unique ID. All other window calls of a query level have the same ID.
     pub identity: EvaluationId,
     /// The function's OID in `pg_proc`.
     pub proc_oid: Oid,
@@ -465,7 +465,7 @@ pub struct SubLink {
     /// The result type: boolean for a test, and otherwise the type of the scalar or array result.
     pub ty: ColumnType,
     /// Identifies the `SET (a, b) = (SELECT ...)` assignment that this subquery belongs to, if any. Each assigned
-    /// column has a copy of the subquery, and copies with the same value here are executed only once.
+    /// column has a copy of the subquery. Copies that have the same value in this field share one execution.
     pub assignment: Option<usize>,
 }
 

@@ -137,8 +137,8 @@ pub fn policy_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
     found
 }
 
-/// Collects the references of one node, except columns. Default arguments are cleared, because their dependencies
-/// belong to the function.
+/// Collects the objects that one expression node references, except columns. It also clears a call's default arguments,
+/// because the function, not the call, depends on the objects in them.
 fn collect_node_references(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
     if let Expr::Call(call) = node {
         call.clear_defaults();

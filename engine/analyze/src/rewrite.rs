@@ -26,12 +26,13 @@ pub struct RuleQueries<T> {
     pub command: CommandType,
     /// The queries other than the one whose rows the client receives, in execution order.
     pub other_queries: Vec<T>,
-    /// The number of `other_queries` that run before the main query, or `None` if the main query is only a placeholder.
+    /// The number of `other_queries` that run before the main query, which is the one that this struct is attached to.
+    /// `None` if the main query is only a placeholder.
     pub main_index: Option<usize>,
     /// The query whose row count is reported for the statement, as an index among all executed queries.
     pub command_tag_index: Option<usize>,
-    /// The kind of rule that applied, such as "DO ALSO". It is named in the error if a statement must rewrite to
-    /// exactly one query.
+    /// The kind of rule that applied, such as "DO ALSO". It appears in the error message when a statement that must
+    /// rewrite to exactly one query does not.
     pub rule_kind: &'static str,
 }
 

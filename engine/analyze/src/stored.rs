@@ -130,9 +130,9 @@ impl Analyzer<'_> {
         result.map(|()| expr)
     }
 
-    /// Returns the SQL text of an inherited condition that contains a whole-row reference, if the parent table has the
-    /// same name as this one. The caller then analyzes that text for this table. PostgreSQL does not allow inheriting
-    /// such a condition.
+    /// Returns the SQL text of an inherited condition, if it has a whole-row reference and the parent table has the
+    /// same name as the inheriting table. The caller then analyzes that text for the inheriting table. PostgreSQL does
+    /// not allow inheriting a condition with a whole-row reference.
     fn deparse_if_parent_has_same_name(
         &mut self,
         stored: &ast::StoredExpr,

@@ -43,8 +43,9 @@ impl<'e> TruthTable<'e> {
         found.unwrap_or(TruthTable { operand: condition, results: [Some(false), Some(true), None] })
     }
 
-    /// Whether `other` is true wherever this condition is true, and false only where it is false. The implication
-    /// therefore also holds for CHECK constraints, which accept NULL.
+    /// Whether this condition implies `other`. `other` must be true wherever this condition is true, and may be false
+    /// only where this condition is false. The implication therefore also holds for CHECK constraints, which accept
+    /// NULL.
     pub fn implies(self, other: TruthTable<'_>) -> bool {
         self.holds_for_all_values(other, |own, other| {
             own == other || own == Some(false) || other == Some(true)

@@ -28,7 +28,8 @@ use index::Index;
 const SHARD_COUNT: usize = 31;
 /// A cache with fewer blocks than this has a single shard.
 const MIN_SHARDED_BLOCKS: usize = 2048;
-/// How many times a cached page may be read as an older version plus a patch before it is rewritten in full.
+/// How many times a cached page may be read in patched form (an older version plus a stored difference) before the page
+/// is rewritten in full.
 const MAX_PATCHED_READS: u8 = 4;
 
 /// A version of a page, and the slot of the file cache that holds it.
@@ -88,8 +89,9 @@ impl FileCache {
         self.exceeds_ram.load(Ordering::Relaxed)
     }
 
-    /// Records the LSN of a page that is being evicted from the pool, and returns the page if it must be written. This
-    /// is called before any thread can miss the page in the pool, so no older version is read afterwards.
+    /// Records the LSN of a page that is being evicted from the pool, and returns the page if it must be written to the
+    /// file. This is called before any thread can find the page missing from the pool. So no thread reads an older
+    /// version from the file afterwards.
     pub(crate) fn register_evicted_page(&self, page: Page) -> Option<UnwrittenPage> {
         let mut index = self.shard(page.page_id()).index.lock();
         let entry = index.entries.entry(page.page_id()).or_default();

@@ -25,7 +25,7 @@ pub const REPLICATION_STATE: PageKind = PageKind::new(10);
 pub const CHANGE_LOG: PageKind = PageKind::new(11);
 /// A page with the time and replication origin of each commit.
 pub const COMMIT_TIMESTAMPS: PageKind = PageKind::new(12);
-/// The page that records from when commit timestamps are tracked, and the last commit.
+/// The page that records where the tracking of commit timestamps began, and the last commit.
 pub const COMMIT_TIMESTAMP_HEADER: PageKind = PageKind::new(13);
 /// A heap page, with rows of a table.
 pub const HEAP: PageKind = PageKind::new(16);

@@ -12,8 +12,8 @@ const LEVEL_BITS: u32 = 12;
 const FANOUT: usize = 1 << LEVEL_BITS;
 /// The maximum number of radix tree leaves that have one entry per page. They take 128 MiB and cover 128 GiB.
 const MAX_EXACT_LEAVES: usize = 4096;
-/// The number of entries in a radix tree leaf that is created beyond `MAX_EXACT_LEAVES`. There, 64 adjacent pages share
-/// an entry, so a change to one looks like a change to all.
+/// The number of entries in a coarse leaf of the radix tree. New leaves are coarse once `MAX_EXACT_LEAVES` leaves
+/// exist. In a coarse leaf, 64 adjacent pages share an entry, so a change to one looks like a change to all.
 const COARSE_LEAF_ENTRIES: usize = FANOUT / 64;
 
 type Level<T> = OnceLock<Box<[T]>>;

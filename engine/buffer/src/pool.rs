@@ -41,8 +41,8 @@ const MAX_USAGE_COUNT: u8 = 4;
 /// The minimum number of frames per shard, so that a small pool is not split into uselessly small parts.
 const MIN_SHARD_FRAMES: usize = 64;
 const MAX_SHARDS: usize = 128;
-/// The divisor that gives the size of the ring of frames that large scans reuse: one in this many frames of a full
-/// pool.
+/// Large scans reuse a ring of frames instead of evicting other pages. In a full pool, one frame in this many belongs
+/// to that ring.
 const SCAN_RING_DIVISOR: usize = 8;
 /// The index of the hit count in [`PoolInner::counters`].
 const HITS_COUNTER: usize = 0;
@@ -90,7 +90,8 @@ struct ReadPoints {
     reported_read_floor: Lsn,
 }
 
-/// The LSN as of which one fetch reads, and how many sequential round trips to storage lead up to it.
+/// The LSN as of which one fetch reads its pages. Also holds the fetch's position in a chain of sequential round trips
+/// to storage, in which each fetch began after the previous one ended.
 #[derive(Clone, Copy)]
 struct ReadPoint {
     lsn: Lsn,
@@ -108,8 +109,8 @@ struct PageTable {
     slots: Vec<Slot>,
     clock_hand: usize,
     fetches_in_flight: FxHashMap<PageId, Arc<InFlightFetch>>,
-    /// The pages loaded with [`Access::Once`] since the table became full, oldest first. The next such page replaces
-    /// the oldest.
+    /// The ring of pages that large scans reuse: those loaded with [`Access::Once`] since the page table became full,
+    /// oldest first. The next such page replaces the oldest.
     scan_ring: VecDeque<PageId>,
 }
 
@@ -270,8 +271,8 @@ impl BufferPool {
             || self.inner.file_cache.get().is_some_and(|cache| cache.find(id).is_some())
     }
 
-    /// Declares that any page below `pages` may have been written before. This is needed after the volume was rewound
-    /// in place (a backtrack), because the space allocator then no longer has that information.
+    /// Declares that any page number below `pages` may have been written before. This is needed after the volume was
+    /// rewound in place (a backtrack), because the rewound space allocator no longer knows which pages were written.
     pub(crate) fn set_written_page_limit(&self, pages: u64) {
         self.inner.written_page_limit.store(pages, Ordering::Relaxed);
     }
@@ -526,9 +527,9 @@ impl BufferPool {
         self.write_to_file_cache(table, leaving);
     }
 
-    /// Handles a page's eviction. It must be called for every evicted page, under the page table's lock. Before the
-    /// page can be loaded again, the file cache must record its newest version, and its copy for unlatched reads must
-    /// be invalidated.
+    /// Handles a page's eviction: records its newest version in the file cache, and invalidates its copy for unlatched
+    /// reads. Both must happen before the page can be loaded again. So this must be called for every evicted page,
+    /// under the page table's lock.
     fn finish_eviction(&self, slot: Slot) -> Option<UnwrittenPage> {
         self.inner.pages_evicted.fetch_add(1, Ordering::Relaxed);
         let page = Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner().page;

@@ -7,15 +7,15 @@ use crate::BufferPool;
 
 const FIRST_WINDOW: usize = 4;
 const MAX_WINDOW: usize = 256;
-/// Limits a read-ahead window to the pool's capacity divided by this, because its pages must stay in the pool until
-/// they are read.
+/// A read-ahead window is at most the pool's capacity divided by this number, because prefetched pages must stay in the
+/// pool until they are read.
 const POOL_FRACTION_DIVISOR: usize = 64;
 
 thread_local! {
     static COLD_READS: Cell<u32> = const { Cell::new(0) };
 }
 
-/// A snapshot of this thread's count of cold reads: pages that it was the first to use after they were fetched from
+/// A reading of this thread's counter of cold reads. A cold read is the first use of a page after it was fetched from
 /// storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ColdReadCount(u32);

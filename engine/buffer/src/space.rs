@@ -87,8 +87,8 @@ impl RelKey {
     }
 }
 
-/// The storage number of the relation with the transaction status pages. It is the first of the reserved numbers below
-/// [`FIRST_ORDINARY_NODE`] that this crate defines.
+/// The storage number of the relation with the transaction status pages. This crate defines several reserved numbers
+/// below [`FIRST_ORDINARY_NODE`], and this is the first of them.
 pub const TRANSACTION_STATUS_NODE: RelNode = RelNode(1);
 /// The storage number of the relation with the records of prepared transactions.
 pub const PREPARED_TRANSACTIONS_NODE: RelNode = RelNode(2);
@@ -114,7 +114,8 @@ pub const FIRST_ORDINARY_NODE: u32 = 16384;
 pub struct Space {
     pool: BufferPool,
     control: Control,
-    /// The free extent state. It is locked while extents are allocated or freed (README, rule 5).
+    /// The state of the free extents. It is locked while extents are allocated or freed (rule 5 in this crate's
+    /// `README.md`).
     allocator: Mutex<Allocator>,
     directory: RwLock<Directory>,
 }
@@ -173,12 +174,13 @@ impl Space {
         self.control.raise_reserved_limit(&self.pool, which, to)
     }
 
-    /// Returns a value that higher layers store on the control page. It is 0 until set.
+    /// Returns the value of a [`ControlRegister`], a field of the control page such as the catalog version. It is 0
+    /// until set.
     pub fn register_value(&self, which: ControlRegister) -> u64 {
         self.control.register_value(which)
     }
 
-    /// Stores a value that belongs to a higher layer on the control page.
+    /// Sets a [`ControlRegister`], a field of the control page such as the catalog version.
     ///
     /// # Errors
     /// Fails if the volume cannot be written.
@@ -200,17 +202,17 @@ impl Space {
         self.control.last_time_mark_us()
     }
 
-    /// Increments the control page's count of commits for which reader instances must take locks. This must be the
-    /// first change of the commit's mini-transaction.
+    /// Increments a counter on the control page, which tells reader instances that they must take locks to replay this
+    /// commit. This must be the first change of the commit's mini-transaction.
     pub fn count_commit_with_locks(&self, mtr: &mut Mtr<'_>) {
         self.control.count_commit_with_locks(mtr);
     }
 
-    /// Whether `records` contain a commit for which reader instances must take locks. They must be the next records
-    /// that this reader would replay. They are not applied.
+    /// Whether `records` contain a commit that reader instances may replay only after taking locks. `records` must be
+    /// the next ones that this reader would replay. This function does not apply them to the pool.
     ///
     /// # Errors
-    /// Fails if they cannot be applied to the control page.
+    /// Fails if the records cannot be applied to the control page.
     pub fn has_commit_with_locks(&self, records: &[u8]) -> PgResult<bool> {
         self.control.has_commit_with_locks(records)
     }

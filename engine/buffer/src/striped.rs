@@ -1,7 +1,8 @@
 //! Counters that many cores can increment without sharing a cache line.
 //!
-//! They start as a single cache line. A thread that detects a concurrent write expands them to [`STRIPE_COUNT`] lines,
-//! and moves to another stripe whenever it detects one again. Only contended counters therefore use the extra memory.
+//! The counters start in a single cache line. When a thread detects a concurrent write, it expands them to
+//! [`STRIPE_COUNT`] lines, called stripes. After that, a thread that detects a concurrent write moves to another
+//! stripe. So only contended counters use the extra memory.
 
 use std::cell::Cell;
 use std::sync::OnceLock;

@@ -37,8 +37,8 @@ pub type PendingPages = Box<dyn FnOnce() -> Vec<PgResult<Page>> + Send>;
 
 /// The volume interface used by the pool. It is implemented by `redoubt_client::Volume` and [`crate::MemVolume`].
 pub trait PageVolume: Send + Sync + 'static {
-    /// Reads the page as of `at`, a durable LSN established by this instance. May block, and calls [`crate::blocking`]
-    /// itself before a long wait.
+    /// Reads the page as of `at`, which must be an LSN that this instance knows to be durable. May block, and calls
+    /// [`crate::blocking`] itself before a long wait.
     ///
     /// # Errors
     /// Fails if this instance is fenced, no segment can serve the read, or all copies of the page are damaged.

@@ -17,11 +17,13 @@ use redoubt_txn::{Isolation, Txn};
 /// to open a volume with a later version. Changes to the initial data do not need a new version.
 pub const CATALOG_VERSION: u64 = 6;
 /// The oldest catalog version that this binary can open. Volumes up to format 4 have this version. The catalog layout
-/// has not changed since, but the binaries that wrote those volumes would misread the data that is written now.
+/// has not changed since. The version was raised because the binaries that wrote those volumes would misread the data
+/// that is written now.
 pub(crate) const OLDEST_CATALOG_VERSION: u64 = 3;
 
 /// Creates the catalogs if the volume has none. Otherwise, updates them if the initial data has changed. A new volume
-/// takes the process's PostgreSQL version; an existing volume sets the process's version.
+/// gets the PostgreSQL version that this process is set to. For an existing volume, the process switches to the
+/// volume's version.
 ///
 /// This runs as one transaction: after a crash it is either complete or leaves nothing behind.
 ///

@@ -257,8 +257,8 @@ const MAX_SHARD_ENTRIES: usize = 16 * 1024;
 /// The capacity that a shard's hash table retains on invalidation. Invalidations can be frequent, and clearing takes
 /// time proportional to capacity, used or not.
 pub(crate) const RETAINED_CAPACITY: usize = 256;
-/// The maximum number of last-change LSNs that a shard stores. At this limit they are discarded, and the shard's
-/// `default_last_change` is raised to cover them.
+/// The maximum number of keys for which a cache shard stores the LSN of the last change. At this limit the LSNs are
+/// discarded, and the shard's `default_last_change` is raised to at least the highest of them.
 const MAX_LAST_CHANGE_LSNS: usize = 4 * 1024;
 
 /// The catalog cache of one database. The cache of database 0 serves the shared catalogs.

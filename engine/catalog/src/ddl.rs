@@ -129,8 +129,8 @@ pub struct Ddl<'a> {
 }
 
 impl<'a> Ddl<'a> {
-    /// Creates a handle that writes to `store`. `path` is the search path, which determines whether object names in
-    /// messages are schema-qualified.
+    /// Creates a handle that writes to `store`. `search_path` determines whether object names in messages are
+    /// schema-qualified.
     pub fn new(store: &'a dyn WriteStore, search_path: &'a [Oid]) -> Self {
         Ddl { store, search_path }
     }

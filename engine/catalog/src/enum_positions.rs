@@ -11,9 +11,9 @@ use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, EnumValue, Oid};
 
-/// Controls how the OID of a new enum label is chosen when the label has the same sort position as a neighbor, so that
-/// OIDs decide their order. The free OID range is divided by this number, and that small share is left on the side
-/// where no further labels are expected.
+/// Controls the choice of OID for a new enum label that has the same sort position as a neighbor. OIDs then decide the
+/// order of the two labels. The range of possible OIDs is divided by this number. Only that small share is left free on
+/// the side of the new label where no further labels are expected.
 const OID_GAP_DIVISOR: u64 = 32;
 
 impl CatalogView<'_> {

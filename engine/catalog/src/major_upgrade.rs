@@ -36,7 +36,7 @@ pub struct MajorUpgrade {
 }
 
 impl MajorUpgrade {
-    /// Starts the upgrade and switches the process to version `to`. The volume takes that version if `txn` commits.
+    /// Starts the upgrade and switches the process to `new_version`. The volume takes that version if `txn` commits.
     ///
     /// # Errors
     /// Fails if a page cannot be written.

@@ -38,8 +38,8 @@ struct ReservedOids {
 }
 
 impl OidAllocator {
-    /// Allocates `count` consecutive OIDs and returns the first. None of them is used as a storage number or by an
-    /// object visible in the store's database.
+    /// Allocates `count` consecutive OIDs and returns the first. None of them identifies a relation's storage, or an
+    /// object that is visible in the store's database.
     ///
     /// # Errors
     /// Fails on an interrupt, or if a page cannot be read or written.

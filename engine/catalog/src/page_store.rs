@@ -47,9 +47,9 @@ impl<'a> PageStore<'a> {
     /// Opens the catalogs at `snapshot`.
     ///
     /// On a writer, the snapshot is taken at the start of the statement, even under REPEATABLE READ
-    /// ([`Txn::latest_snapshot`]). A transaction that changes catalogs builds on other transactions' commits, and an
-    /// older snapshot would show its own rows without theirs. For DDL, the snapshot is taken after the statement's
-    /// locks.
+    /// ([`Txn::latest_snapshot`]). The reason is that a transaction's catalog changes build on other transactions'
+    /// commits. An older snapshot would show the transaction's own rows without the rows of those commits. For DDL, the
+    /// snapshot is taken after the statement's locks.
     #[inline]
     pub fn new(
         engine: &'a Engine,
@@ -146,9 +146,9 @@ impl<'a> PageStore<'a> {
         self.with_snapshot(Snapshot::clone)
     }
 
-    /// Whether a scan with `snapshot` can use the index, meaning that it finds every visible row under its key. An
-    /// index with `indcheckxmin` is usable only by snapshots taken after its build: those that see it as valid and with
-    /// its current storage.
+    /// Whether a scan with `snapshot` can use the index, meaning that the index finds every visible row under its key.
+    /// An index with `indcheckxmin` is usable only by snapshots taken after it was built. Such a snapshot sees the
+    /// index as valid, and sees its current storage.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
@@ -168,7 +168,8 @@ impl<'a> PageStore<'a> {
             && class.is_some_and(|row| row.relfilenode == found.node.0))
     }
 
-    /// Returns the table that an object belongs to. Users of that table rely on the object but lock only the table.
+    /// Returns the table that an object belongs to. Statements on that table rely on the object, but lock only the
+    /// table.
     fn owning_table(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         let (view, key) = (self.view(), [Datum::Oid(object.object)]);
         Ok(match object.class {
@@ -281,8 +282,9 @@ impl<'a> PageStore<'a> {
         Ok(true)
     }
 
-    /// Applies an in-place change to the newer versions of the row as well. GRANT takes no table lock, so it may have
-    /// concurrently created a newer version with the old values, which would come back when the GRANT commits.
+    /// Applies an in-place change of a catalog row to the row's newer versions as well. GRANT takes no table lock, so a
+    /// concurrent GRANT may have created a newer version with the old values. Those values would otherwise come back
+    /// when the GRANT commits.
     fn overwrite_newer_versions(
         &self,
         catalog: &'static SystemCatalog,
@@ -318,9 +320,9 @@ impl<'a> PageStore<'a> {
     }
 }
 
-/// Preserves a concurrently set `relhasindex` when a `pg_class` row is updated. Returns `new` with the flag set if the
-/// flag was set in place in the `replaced` row version after that version was read as `old`. GRANT takes no lock that
-/// blocks a concurrent CREATE INDEX, and `pg_dump` relies on the flag.
+/// Keeps an update of a `pg_class` row from losing a concurrently set `relhasindex`, which `pg_dump` relies on. The
+/// updater (such as GRANT, which does not block CREATE INDEX) read the row version at `replaced` as `old`. If the flag
+/// has since been set in place in that version, returns `new` with the flag set.
 fn with_concurrent_relhasindex(
     catalog: &SystemCatalog,
     heap: &Heap,

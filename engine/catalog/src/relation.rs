@@ -314,8 +314,9 @@ fn table_descriptor(store: &dyn Store, database: Oid, attributes: &[PgAttribute]
     attributes.iter().map(column).collect::<PgResult<Vec<_>>>().map(TupleDesc::new)
 }
 
-/// Returns the conversion, if any, to apply when stored values of this type are read. This reads only immutable
-/// properties of the type and database, so cached relations need no invalidation when those rows change.
+/// Returns the conversion, if any, to apply when stored values of this type are read. The result depends only on
+/// immutable properties of the type and the database. Cached relations therefore need no invalidation when the catalog
+/// row of the type or database changes.
 fn read_conversion(store: &dyn Store, database: Oid, type_oid: Oid) -> PgResult<Option<ReadConversion>> {
     match type_oid {
         types::TIMESTAMP => return Ok(Some(ReadConversion::Timestamp)),

@@ -143,8 +143,8 @@ pub trait WriteStore: Store {
         Ok(None)
     }
 
-    /// For a store that refreshes its snapshot after locks, returns one that stays at the chosen snapshot. Returns
-    /// `None` for other stores.
+    /// If this store refreshes its snapshot after relation locks, returns a store that stays at one snapshot: the
+    /// initial or the current one, as the argument selects. Otherwise returns `None`.
     fn at_fixed_snapshot(&self, _moment: StoreSnapshot) -> Option<Box<dyn WriteStore + '_>> {
         None
     }

@@ -1,8 +1,8 @@
 //! The PostgreSQL version of a volume's catalogs, stored in [`ControlRegister::PostgresVersion`].
 //!
-//! The lowest byte is the major version, or 0 in volumes that predate the register. During an upgrade, the next byte is
-//! the new version and the remaining bytes are the upgrading transaction's ID, so its commit changes the rows and the
-//! version atomically.
+//! The lowest byte is the major version, or 0 in volumes created before this value was stored. During an upgrade, the
+//! next byte is the new version and the remaining bytes are the upgrading transaction's ID. That transaction's commit
+//! therefore changes the catalog rows and the version atomically.
 
 use crate::bootstrap::{CATALOG_VERSION, OLDEST_CATALOG_VERSION};
 use redoubt_access::Engine;
@@ -47,8 +47,8 @@ pub(crate) fn record_pending_upgrade(engine: &Engine, to: PostgresVersion, xid: 
     engine.space().set_register(ControlRegister::PostgresVersion, xid.get() << 16 | u64::from(versions))
 }
 
-/// Sets the process's version from the volume, or the volume's from the process if the volume is new. Also clears the
-/// record of a finished upgrade.
+/// Switches this process to the volume's PostgreSQL version. If the volume is new, stores the process's version in the
+/// volume instead. Also clears the record of a finished upgrade.
 pub(crate) fn sync_postgres_version(engine: &Engine) -> PgResult<()> {
     let version = postgres_version(engine)?.unwrap_or_else(PostgresVersion::current);
     version.make_current();

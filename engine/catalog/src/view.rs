@@ -133,9 +133,9 @@ impl SessionCatalog {
         CatalogView { session: self, store, snapshot_lsn }
     }
 
-    /// Records that the transaction changed rows that affect `keys`, so that its lookups of those keys bypass the
-    /// shared caches, and clears its private cache. With no keys, this records only that the transaction now sees a
-    /// different set of its own changes. See rule 1 in `cache.rs`.
+    /// Records that the transaction changed catalog rows that affect `keys`, and clears its private cache. Its later
+    /// lookups of those keys bypass the shared caches (rule 1 in `cache.rs`). With no keys, this records only that the
+    /// transaction now sees a different set of its own changes.
     pub fn record_change(&self, keys: impl IntoIterator<Item = Key>) {
         let mut local = self.local.state.lock();
         self.local.generation.fetch_add(1, Ordering::Relaxed);

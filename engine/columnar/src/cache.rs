@@ -63,8 +63,9 @@ impl RowGroup {
         versions.all(|other| Arc::ptr_eq(other, first)).then_some(first)
     }
 
-    /// Determines what a refresh must decode. Returns the row group's latest version if no block has changed since it
-    /// was created, and the requested columns that are not in memory at that version.
+    /// Determines what a refresh must decode, and returns two things. The first is the row group's latest version, or
+    /// `None` if a block has changed since that version was created. The second lists the requested columns that are
+    /// not in memory at that version, which is all of them if the first is `None`.
     pub(crate) fn stale_columns(
         &self,
         requested: &[ColumnId],
@@ -81,8 +82,8 @@ impl RowGroup {
         (current, stale)
     }
 
-    /// Returns a copy of the row group without the `stale` columns, and without any column for which every block has
-    /// changed since it was decoded.
+    /// Returns a copy of the row group without the `stale` columns. The copy also omits any column whose blocks have
+    /// all changed since the column was decoded.
     pub(crate) fn without_columns(&self, stale: &[ColumnId], view: &ScanView) -> RowGroup {
         let mut row_group = self.clone();
         row_group

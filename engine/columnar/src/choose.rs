@@ -54,8 +54,8 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
     Ok(plan)
 }
 
-/// Offloads to DataFusion the subtrees of a plan that it can run and whose estimated cost is at least `min_cost`.
-/// Returns the new plan and the cost saved.
+/// Offloads subtrees of a plan to DataFusion, if DataFusion can run them and their estimated cost is at least
+/// `min_cost`. Returns the new plan and the cost saved.
 ///
 /// Subtrees that are expected to exceed the memory limit and cannot spill stay with the row executor. `uses_indexes`
 /// says that the plan is being compared with an alternative that uses indexes; in that case, only subtrees that need no
@@ -184,8 +184,8 @@ fn record_fetched_fractions(plan: &Plan, id: NodeId, share: f64, fetched: &mut [
     }
 }
 
-/// Returns how much cheaper a plan's index scans are if their pages are in memory, as is assumed for DataFusion's
-/// columns.
+/// Returns how much cheaper a plan's index scans are if their pages are in memory. DataFusion's cost likewise assumes
+/// that its columns are in memory.
 pub fn cached_index_savings(plan: &Plan) -> f64 {
     single_execution_roots(plan).map(|(root, _)| subtree_index_savings(plan, root)).sum()
 }

@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 /// The maximum total size of the rows in one decoded batch, including TOASTed values.
 const MAX_BATCH_BYTES: usize = 8 << 20;
-/// The assumed compression ratio of TOASTed values that a scan does not read. Their estimated size still counts towards
-/// the batch size limit, because their column may be added to the cached batch later.
+/// The compression ratio that is assumed in order to estimate the size of TOASTed values that a scan does not read.
+/// Such values still count towards the batch size limit, because their column may be added to the cached batch later.
 const ASSUMED_COMPRESSION_RATIO: usize = 8;
 
 impl ColumnId {

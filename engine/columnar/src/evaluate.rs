@@ -28,8 +28,8 @@ pub(crate) struct EvalContext {
     /// The statement's plan, or `None` on a reader that runs part of another instance's statement.
     pub plan: Option<Arc<Plan>>,
     pub program_metadata: ProgramMetadata,
-    /// A copy of the row executor's slot values from when the offloaded subtree started, including its constants,
-    /// parameters and outer values.
+    /// A copy of the row executor's frame (its array of current values), taken when the offloaded subtree started. It
+    /// includes the subtree's constants, parameters and outer values.
     pub frame: Vec<Datum>,
     /// The session's settings and timestamps.
     pub env: PlainEnv,
@@ -135,8 +135,8 @@ enum SlotValues {
 /// The slot values of a batch while programs are evaluated over it.
 pub(crate) struct Batch<'s> {
     eval_context: &'s EvalContext,
-    /// For each slot, the values written to it, in order, each with the rows that it applies to. Several writes are
-    /// merged into one column only when a read needs rows from more than one.
+    /// For each slot (a variable of the compiled program), the writes to that slot in order: the rows written and their
+    /// values. Several writes are merged into one column only when a read needs rows from more than one.
     slots: Vec<Vec<(Selection, SlotValues)>>,
     rows: usize,
 }
@@ -261,11 +261,11 @@ impl<'s> Batch<'s> {
         Ok(())
     }
 
-    /// Tries to compute a step without unpacking its column operand, if all other operands are constants. It evaluates
-    /// only the column's dictionary or, for a comparison, its minimum and maximum.
+    /// Tries to compute a step without unpacking its column operand, if all other operands are constants. The step is
+    /// evaluated only on the column's dictionary or, for a comparison, on the column's minimum and maximum.
     ///
-    /// Those may include values from rows that are not selected. So an error is not reported, and only makes this
-    /// return `None`.
+    /// Those values may come from rows that are not selected. So an error is not reported, and only makes this return
+    /// `None`.
     fn compute_step_on_packed(
         &self,
         step: &Step,
@@ -389,7 +389,8 @@ mod tests {
         Ok(Datum::Null)
     }
 
-    /// Checks the arguments that a function is called with for the first four rows of a cached column.
+    /// Test helper that calls a function on the first four rows of a five-row cached column, and checks which argument
+    /// values the function receives.
     fn check_function_arguments(has_policies: bool, expect: &[&str]) {
         let site = CallSite {
             arg_types: [types::TEXT].into(),

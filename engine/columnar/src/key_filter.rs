@@ -18,7 +18,8 @@ const BITS_PER_KEY: u64 = 64;
 const MAX_BITMAP_BITS: u64 = 1 << 26;
 /// No filter is built for a build side with more keys than this.
 const MAX_KEYS: usize = 1 << 21;
-/// The number of rows after which a join filter is disabled if it has passed more than three quarters of them.
+/// The number of rows that a join filter tests before its usefulness is judged. The filter is disabled if more than
+/// three quarters of those rows passed.
 const SELECTIVITY_SAMPLE_ROWS: usize = 1 << 16;
 
 #[derive(Debug, Default)]

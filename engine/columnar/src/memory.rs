@@ -1,5 +1,5 @@
-//! The memory pool of an offloaded subtree. No operator spills while plenty of memory is free; after that, those that
-//! exceed their fair share do.
+//! The memory pool of an offloaded subtree. No operator spills while plenty of memory is free. Once memory is scarce,
+//! operators that exceed their fair share spill.
 
 use datafusion_common::{Result, resources_err};
 use datafusion_execution::memory_pool::{

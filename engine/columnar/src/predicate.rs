@@ -21,8 +21,8 @@ use std::sync::Arc;
 /// An expression that is true for the row pairs that pass a program.
 pub(crate) struct Predicate {
     pub eval_context: Arc<EvalContext>,
-    /// The backend to check for interrupts. The predicate must check for them itself, because as long as no row pair
-    /// passes, no other node receives a batch and so none checks.
+    /// The backend to check for interrupts. The predicate must do this check itself: other nodes check only when they
+    /// receive a batch, and they receive none while the predicate rejects every row pair.
     pub backend: Option<Arc<Backend>>,
     pub program: Program,
     /// The slots of the batch's columns.

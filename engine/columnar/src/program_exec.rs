@@ -89,7 +89,8 @@ pub(crate) struct ProgramExec {
     eval_context: Arc<EvalContext>,
     backend: Option<Arc<Backend>>,
     input: Arc<dyn ExecutionPlan>,
-    /// The slots of the input's columns; `None` for columns that are not needed.
+    /// For each input column, the slot (program variable) that it is loaded into, and its layout. `None` for columns
+    /// that are not needed.
     pub input_slots: Vec<Option<(Slot, Repr)>>,
     pub ops: Vec<BatchOp>,
     pub outputs: Vec<OutputColumn>,

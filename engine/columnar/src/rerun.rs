@@ -1,6 +1,6 @@
-//! Makes an input rerunnable. A nested loop whose inner side does not fit in memory runs that input again, into a file.
-//! Nodes retain state from a run, which has to be reset: their channels, the rows that have matched, and the row groups
-//! already read.
+//! Allows a plan node's input to be executed more than once. This is needed when a nested loop's inner side does not
+//! fit in memory: the join then runs that input again and writes the rows to a file. Nodes retain state from an
+//! execution, which has to be reset first: their channels, the rows that have matched, and the row groups already read.
 
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;

@@ -49,8 +49,8 @@ pub(crate) struct RowGroupReader {
     /// Whether a cached row group is refreshed as soon as one of its blocks has changed, instead of reading the changed
     /// blocks from heap pages for a while.
     always_refresh: bool,
-    /// The filter that storage nodes apply to row groups that bypass the cache, and the backend to check for interrupts
-    /// as long as it rejects all rows.
+    /// The filter that storage nodes apply to row groups that bypass the cache, and the session's backend. The backend
+    /// is needed to check for interrupts while the filter is rejecting every row.
     pub pushdown: Option<(Pushdown, Arc<Backend>)>,
     /// The rest of the current row group, to be read after the blocks that the decoder is working on.
     pending_sources: VecDeque<RowSource>,
@@ -327,8 +327,9 @@ pub fn prewarm(
     Ok(blocks)
 }
 
-/// Refreshes a table's columns that are cached in memory, and loads the same columns for the row groups that follow. A
-/// row group is skipped if `is_idle` returns false, meaning that the instance is busy.
+/// Refreshes a table's columns that are cached in memory. An uncached row group is loaded with the same columns as the
+/// nearest cached row group before it. A row group is skipped if `is_idle` returns false, meaning that the instance is
+/// busy.
 ///
 /// # Errors
 /// Fails if reading the table fails or the statement is cancelled.

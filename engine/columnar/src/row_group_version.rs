@@ -18,10 +18,11 @@ pub(crate) struct ScanView {
 #[derive(Clone, Copy)]
 pub(crate) struct CachedBlock {
     pub rows: usize,
-    /// The LSN of the block's last change at the time that it was decoded. `None` if the block had rows whose
-    /// visibility may differ for a later snapshot, so that the cached rows cannot be reused.
+    /// The LSN of the block's last change, as of when the block was decoded. `None` if a later snapshot might see
+    /// different rows in the block, in which case the cached rows cannot be reused.
     decoded_change_lsn: Option<Lsn>,
-    /// The LSN from which on snapshots see exactly the cached rows of the block, as long as the block is unchanged.
+    /// The lowest snapshot LSN that sees exactly the cached rows of the block. Later snapshots see the same rows as
+    /// long as the block is unchanged.
     min_snapshot_lsn: Lsn,
 }
 

@@ -339,8 +339,8 @@ struct RunningSubtree {
     next_row_index: usize,
     /// An error that occurred before a row was requested. The next fetch reports it.
     pending_error: Option<PgError>,
-    /// Whether the subtree computes values that the row executor might skip, so that an error in one need not fail the
-    /// statement.
+    /// Whether the subtree computes values that the row executor might skip. If so, an error in computing such a value
+    /// need not fail the statement.
     evaluates_eagerly: bool,
 }
 

@@ -84,8 +84,8 @@ pub(crate) struct Translator<'a> {
     pub reader_set: Option<&'a ReaderSet>,
     /// Whether rows must be produced in the row executor's order.
     preserves_order: bool,
-    /// Whether the subtree computes values that the row executor might skip, so that an error in one need not fail the
-    /// statement.
+    /// Whether the subtree computes values that the row executor might skip. If so, an error in computing such a value
+    /// need not fail the statement.
     pub evaluates_eagerly: bool,
     /// The number of grouping sets translated so far.
     grouping_set_count: usize,

@@ -127,8 +127,8 @@ pub(crate) fn can_run_without_session(proc_oid: Oid) -> bool {
 mod tests {
     use super::*;
 
-    /// Tests that every listed function is implemented in `redoubt_functions`. A function that is not either needs the
-    /// session or is not implemented at all.
+    /// Tests that every listed function is implemented in `redoubt_functions`. A function missing from that crate would
+    /// either need the session or have no implementation at all.
     #[test]
     fn listed_functions_are_in_the_function_library() {
         let mut rows = include_str!("../../catalog/facts/pg_proc.tsv").lines().map(|row| row.split('\t'));

@@ -1,5 +1,5 @@
-//! Compaction of string and binary view arrays, which retain, and are charged for, all the buffers that they point
-//! into.
+//! Compaction of Arrow's string and binary view arrays. Such an array keeps alive every buffer that it points into, and
+//! is charged for the memory of all of them.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use std::sync::Arc;

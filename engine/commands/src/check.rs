@@ -2,9 +2,9 @@
 //! blocking writers.
 //!
 //! Each [`CheckTarget`] is checked in its own transaction. The check locks the relations it reads, and then takes one
-//! snapshot for both rows and catalogs. A row visible to this snapshot had its index entries before it was committed,
-//! and keeps them and its TID while the snapshot is held. Concurrent activity therefore cannot be mistaken for
-//! corruption.
+//! snapshot for both rows and catalogs. A row visible to this snapshot got its index entries before it was committed.
+//! The row keeps those entries and its TID while the snapshot is held. Concurrent activity therefore cannot be mistaken
+//! for corruption.
 
 mod conflicts;
 mod entries;
@@ -72,7 +72,7 @@ pub enum Finding {
     },
     /// The item should have been checked but could not be, for the given reason.
     Unchecked(String),
-    /// The item guarantees nothing that could be checked, for the given reason.
+    /// The item was skipped because it makes no guarantee that could be checked. The value is the reason.
     Skipped(&'static str),
     /// The item was checked, but queries do not use it, for the given reason.
     Unused(&'static str),
@@ -218,9 +218,9 @@ fn constraint_target(kind: &'static str, row: &PgConstraint, task: CheckKind) ->
     CheckTarget { kind, name: quote_identifier(&row.conname), check_kind }
 }
 
-/// Locks all relations that a check reads, and returns a `StatementScope` created under those locks, or `None` if the
-/// table was dropped. It never waits for a lock while holding another, so that a check cannot make a migration the
-/// victim of a deadlock.
+/// Locks all relations that a check reads, and returns a `StatementScope` created under those locks. Returns `None` if
+/// the table was dropped. This function never waits for a lock while holding another, so that a check cannot cause a
+/// deadlock that aborts a user's DDL.
 fn lock_for_check(tx: Transaction<'_>, table: Oid, task: CheckKind) -> PgResult<Option<StatementScope<'_>>> {
     let (mode, mut held) = (LockMode::AccessShare, Vec::new());
     loop {
@@ -283,7 +283,8 @@ impl VisibleRows<'_> {
     }
 }
 
-/// The number of rows that have a particular fault, and the root TIDs of the first of them.
+/// The number of rows that have a particular fault, and the root TIDs (starts of the HOT chains) of the first few such
+/// rows.
 #[derive(Default)]
 struct FaultyRows {
     count: u64,

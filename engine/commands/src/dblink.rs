@@ -54,7 +54,8 @@ pub struct DblinkResult {
 }
 
 impl<'a> DblinkCall<'a> {
-    /// Parses a call's arguments. `required` is the number of arguments between the optional ones.
+    /// Parses a call's arguments. `required` is the number of arguments between the optional connection name, which
+    /// comes first, and the optional `fail_on_error`, which comes last.
     pub fn new(env: &'a StatementEnv<'a>, args: &'a [Datum], required: usize) -> PgResult<DblinkCall<'a>> {
         let (args, fails_on_error) = match args {
             [rest @ .., Datum::Bool(fails)] => (rest, *fails),

@@ -84,7 +84,7 @@ use redoubt_version::Behavior;
 pub(crate) struct CreationTarget {
     pub namespace: Oid,
     pub name: String,
-    /// The `pg_class.relpersistence` of a relation created there: `p`, `u` or `t`.
+    /// The `pg_class.relpersistence` of the relation to be created: `p`, `u` or `t`.
     pub persistence: char,
 }
 

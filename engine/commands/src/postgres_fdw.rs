@@ -173,7 +173,7 @@ impl<'a> OpenForeignTable<'a> {
         Connections::for_transaction(self.scope.tx).query(self.scope, &self.server, self.user, sql, each)
     }
 
-    /// Runs a statement without a cursor. `command` is set for an UPDATE or DELETE.
+    /// Runs a remote statement without a cursor. `command` is set for an UPDATE or DELETE.
     fn run_without_cursor(
         &self,
         sql: &str,

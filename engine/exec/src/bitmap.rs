@@ -21,7 +21,7 @@ pub(crate) struct TidBitmap {
     exact_page_count: usize,
 }
 
-/// The bits for 64 slots of one page. Bit `n` represents slot `64 * (word_number - 1) + n`.
+/// The bits for 64 line pointers of one heap page. Bit `n` represents line pointer `64 * (word_number - 1) + n`.
 #[derive(Clone, Copy, Debug)]
 struct BitmapWord {
     block: u32,

@@ -124,8 +124,8 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Formats the new row for a message: `(1, null, abc)`, or `(b, c) = (null, abc)` for a user who cannot read the
-    /// whole table but can read, or has written, those columns (`ExecBuildSlotValueDescription`).
+    /// Formats the new row for a message, as in `(1, null, abc)` (`ExecBuildSlotValueDescription`). A user who cannot
+    /// read the whole table is shown only the columns that they can read or have written, as in `(b, c) = (null, abc)`.
     fn row_text(&self, node: &ModifyTable) -> PgResult<Option<String>> {
         // For a partition or child table, columns are shown in the layout of the statement's target table.
         let rules = node.root_write_info.as_ref().unwrap_or(&node.write_info);

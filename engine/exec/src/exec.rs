@@ -240,8 +240,8 @@ pub struct Execution {
     /// All result rows and the index of the next one, if the plan was run to completion before the first row was
     /// returned.
     stored_rows: Option<Box<(TupleStore, usize)>>,
-    /// The statement's parameter values, retained until the additional plans that rewrite rules generated from it have
-    /// run.
+    /// The statement's parameter values. They are kept for the additional plans that rewrite rules generated from the
+    /// statement, until those plans have run.
     rule_params: Option<Box<[Datum]>>,
     /// The execution time so far, while timing is on.
     elapsed: Option<Duration>,

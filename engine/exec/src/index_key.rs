@@ -192,9 +192,9 @@ fn check_compressed_size<'v>(index: &IndexInfo, values: impl Iterator<Item = &'v
 /// The maximum size of key plus payload that fits in an index entry, together with the TID.
 const MAX_KEY_AND_PAYLOAD_BYTES: usize = MAX_ENTRY_BYTES - 16;
 
-/// Decodes an index entry's leading columns into their slots, skipping those without a slot. The first
-/// `decodable_key_columns` come from the key and the rest from the payload. Returns false if the entry lacks some of
-/// the values.
+/// Decodes an index entry's leading columns into their slots (positions in the executor's array of values). Columns
+/// without a slot are skipped. The first `decodable_key_columns` come from the key and the rest from the payload.
+/// Returns false if the entry lacks some of the values.
 ///
 /// # Errors
 /// `XX002` or `XX001` for a corrupt entry.

@@ -122,8 +122,8 @@ pub(crate) trait Interpreter<'a>: Sized {
     }
 }
 
-/// Runs steps from index `at` on, as long as they need only the frame and cannot fail. Returns the index at which it
-/// stopped: that of a step of another kind, or of a filter condition that is not true.
+/// Runs a compiled expression's steps from index `at` on, as long as they use only the values in `frame` and cannot
+/// fail. Stops at a step of any other kind, or at a filter condition that is not true. Returns the index of that step.
 #[inline(always)]
 pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]) -> usize {
     while let Some(step) = steps.get(at) {

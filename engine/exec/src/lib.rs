@@ -1,8 +1,9 @@
 //! The row executor, which runs plans to produce rows.
 //!
-//! It is a synchronous, demand-pulled tree of nodes over one frame of slots. An [`Execution`] runs one plan, and can
-//! run it again after a reset. It can be suspended between rows and resumed, as cursors require. Its resources are
-//! passed in an [`ExecContext`] on every call.
+//! It is a synchronous, demand-pulled tree of nodes. The nodes pass rows through one shared array of values, the
+//! *frame*, whose elements are called *slots*. An [`Execution`] runs one plan, and can run it again after a reset. It
+//! can be suspended between rows and resumed, as cursors require. Its resources are passed in an [`ExecContext`] on
+//! every call.
 
 mod aggregates;
 mod bitmap;

@@ -36,8 +36,8 @@ pub(crate) struct LookAhead {
 struct LookAheadBuffer {
     window: ReadAhead,
     may_look_ahead: Option<bool>,
-    /// The buffered rows, each as the values of the input's live slots. Once the last one has been restored, the slots
-    /// are again as the input left them, so that it can resume.
+    /// The buffered rows. Each holds the input's output values that later nodes need. Restoring the last row leaves the
+    /// executor's values as the input left them, so the input can resume.
     rows: VecDeque<Vec<Datum>>,
     /// How the input ended after the buffered rows, normally or with an error. `None` if it has not ended.
     input_end: Option<PgResult<()>>,

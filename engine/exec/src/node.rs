@@ -12,8 +12,8 @@ use redoubt_plan::modify::Recheck;
 use redoubt_plan::node::MergeAppend;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
-/// The state of one plan node. Rows are not returned as values: a node that returns true has written its row's columns
-/// into their slots.
+/// The state of one plan node. Rows are not returned as values. A node that returns true has written its row's columns
+/// into slots, which are positions in an array of values that all nodes share.
 pub(crate) trait Node: Send {
     /// Produces the next row, before filter and projection. Returns false at the end. Call it through
     /// [`PlanState::next`], which checks for interrupts.

@@ -1,7 +1,7 @@
 //! The interface to another executor that runs subtrees of plans.
 //!
-//! All that this crate requires of it is that it takes a subtree and a frame, and writes rows into the frame's slots as
-//! the subtree's own nodes would.
+//! That executor receives a subtree and the frame, which is the row executor's array of current values. Its only duty
+//! is to write each row into the frame, as the subtree's own nodes would.
 
 use crate::context::ExecContext;
 use redoubt_error::{PgError, PgResult};
@@ -10,8 +10,8 @@ use redoubt_plan::explain::NodeStats;
 use redoubt_plan::{NodeId, Plan};
 use std::sync::Arc;
 
-/// A callback that runs a leaf node in the row executor, and passes on the frame for each of its rows, before filter
-/// and projection.
+/// A callback that runs a leaf node in the row executor. For each row, it passes on the executor's array of current
+/// values, before the node's filter and projection are applied.
 pub type RowSupplier<'a> =
     &'a mut dyn FnMut(NodeId, &mut dyn FnMut(&[Datum]) -> PgResult<()>) -> PgResult<()>;
 

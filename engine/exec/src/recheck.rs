@@ -54,11 +54,11 @@ impl RecheckRow {
 }
 
 impl<'a> Exec<'a> {
-    /// Performs an EvalPlanQual recheck: reruns `input` over just the rows that its current row was built from, with
-    /// the `newer` versions substituted.
+    /// Performs an EvalPlanQual recheck. Reruns `input` over just the rows that its current row was built from, using
+    /// the row versions in `newer` in place of the old ones.
     ///
-    /// If that produces a row, it replaces the current row in the slots. The current row is first saved in `original`,
-    /// unless an earlier row is already saved there.
+    /// If the rerun produces a row, that row becomes the current row. The replaced row is saved in `original`, unless
+    /// an earlier row is already saved there.
     #[cold]
     pub(crate) fn recheck(
         &mut self,
@@ -133,8 +133,8 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// Removes and returns the states of the subqueries and WITH queries that depend on these slots, since they contain
-    /// results for the row from before the recheck.
+    /// Removes and returns the states of the subqueries and WITH queries that depend on the values in `slots`. Those
+    /// states cannot be used in an EvalPlanQual recheck, because their results were computed for the earlier row.
     fn take_dependent_states(&mut self, slots: &SlotSet) -> SavedStates {
         let plan = self.plan;
         let depends = |root: NodeId| plan.nodes[root.index()].external_slots.intersects(slots);

@@ -54,9 +54,9 @@ impl RowEvaluator {
     }
 }
 
-/// A [`RowProgram`] of one expression, relocated so that it runs in a frame that it shares with others. It reads its
-/// first columns in place, for example from a routine's variables, and uses its own region of the frame for all other
-/// slots.
+/// A [`RowProgram`] of one expression, relocated to run in a frame (array of values) that other programs also use. The
+/// program reads its leading input columns where they already are in the frame, for example in a routine's variables.
+/// All its other values live in its own region of the frame.
 pub struct SharedFrameProgram {
     source: Arc<RowProgram>,
     program: Program,
@@ -64,15 +64,16 @@ pub struct SharedFrameProgram {
     frame_region: Range<usize>,
     /// The slots, in the program's own region of the frame, for the columns that are not read in place.
     copied_column_slots: Range<usize>,
-    /// The slots to clear after each run. If they kept a second reference to a large value, the variable that owns the
-    /// value would have to copy it before changing it.
+    /// The frame positions of intermediate values, which are cleared after each run. Otherwise one could keep a second
+    /// reference to a variable's large value, and the next change to that variable would have to copy the value.
     temporaries: Vec<usize>,
     output_slot: usize,
 }
 
 impl SharedFrameProgram {
-    /// Relocates a program into the shared `frame`. `columns` gives the slots in which its first columns already are.
-    /// The frame region of the `replaced` program is reused if it is large enough.
+    /// Relocates a program into `frame`, an array of values shared with other programs. `columns` gives the positions
+    /// in `frame` of the program's leading input columns. If `replaced` is given, its region of the frame is reused
+    /// when large enough.
     pub fn new(
         source: Arc<RowProgram>,
         columns: &[usize],

@@ -193,10 +193,10 @@ fn deform_with_raw_text(
     deform::<true>(tuple, desc, columns, frame, Some(raw_text))
 }
 
-/// Decodes columns of a row into slots.
+/// Decodes columns of a row into slots (positions in the executor's array of values).
 ///
-/// `IS_PLAIN` selects a fast path. It may be set only if the row has all of these columns, none of them was dropped,
-/// and no column other than a timestamp may have been stored under an earlier type.
+/// `IS_PLAIN` selects a fast path, which has three requirements. The row must have all of the requested columns. None
+/// of them may have been dropped. None may have values stored under an earlier type, unless it is a timestamp.
 #[inline(always)]
 fn deform<const IS_PLAIN: bool>(
     tuple: TupleRef<'_>,

@@ -130,8 +130,8 @@ struct StatementEventState {
     /// The columns that the statement assigns.
     assigned_columns: Arc<[i16]>,
     transition_tables: TransitionTables,
-    /// For each AFTER STATEMENT trigger, whether it is to fire. This is decided each time that a part of the statement
-    /// (its main query, a WITH query or a foreign key action) with this event ends.
+    /// For each AFTER STATEMENT trigger, whether it is to fire. The decision is made whenever a part of the statement
+    /// finishes performing this event. A part is the main query, a WITH query or a foreign key action.
     trigger_decisions: Vec<(Oid, bool)>,
     /// Whether a row trigger has seen the transition tables. Further changes then count as a new statement.
     is_closed: bool,

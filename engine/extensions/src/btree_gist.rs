@@ -114,8 +114,8 @@ fn key_to_integer(key: &[u8]) -> u128 {
 }
 
 /// Returns a lower bound on the distance between two integer keys. The bound is reduced by more than any rounding
-/// error, so that a nearest-neighbor scan finds all entries whose distances round to the same value before it returns
-/// any of them.
+/// error. Several entries may have distances that round to the same value, and a nearest-neighbor scan then finds all
+/// of them before returning any.
 fn min_integer_distance(low: &[u8], high: &[u8]) -> f64 {
     key_to_integer(high).saturating_sub(key_to_integer(low)) as f64 * (1.0 - 4.0 * f64::EPSILON)
 }

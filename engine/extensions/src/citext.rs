@@ -1,7 +1,7 @@
 //! The `citext` extension: case-insensitive text.
 //!
-//! A value's key is the text in lower case, according to the database's locale. The original text is stored after the
-//! key if it differs.
+//! A value's key, which determines order and equality, is the text in lower case according to the database's locale.
+//! The original text is stored after the key if it differs.
 
 use crate::Extension;
 use crate::calls::{call_built_in, scalar, stored_text};

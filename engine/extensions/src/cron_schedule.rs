@@ -76,8 +76,8 @@ impl CronSchedule {
         })
     }
 
-    /// Returns how far the clock may jump backward without this job being repeated. After a jump of up to this size,
-    /// the job waits until the clock reaches the time of its last run again.
+    /// Returns how far the clock may jump backward without causing this job to run twice. After a jump of up to this
+    /// size, the job waits until the clock is back at the time of the job's last run.
     pub fn clock_tolerance_us(&self) -> i64 {
         match &self.0 {
             ScheduleKind::Seconds(_) => 0,

@@ -20,8 +20,8 @@ pub const COMPARISON_OPERATORS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
 
 #[derive(Default)]
 pub struct ExtensionDefinition {
-    /// The PostgreSQL major version whose version of the extension is being defined. In an upgraded cluster this may be
-    /// earlier than the cluster's own version.
+    /// The PostgreSQL major version that selects which version of the extension is defined. In an upgraded cluster this
+    /// may be earlier than the cluster's own version.
     pub postgres_version: PostgresVersion,
     /// The other extensions that this extension depends on.
     pub required_extensions: &'static [&'static str],
@@ -80,8 +80,8 @@ pub struct Function {
     pub implementation: Option<ExtensionSymbol>,
     /// For a function written in SQL, the expression that it returns.
     pub body: Option<&'static str>,
-    /// A suffix that is appended to the function's symbol (`pg_proc.prosrc`). It gives a changed implementation a new
-    /// symbol, so that databases that have not updated the extension do not use it.
+    /// A suffix that is appended to the function's symbol (`pg_proc.prosrc`), to give a changed implementation a new
+    /// symbol. A database then uses the new implementation only after updating the extension.
     pub symbol_suffix: &'static str,
     pub volatility: char,
     pub strict: bool,
@@ -143,9 +143,9 @@ impl ExtensionDefinition {
         self.declare_function(signature, Some(ExtensionSymbol::Scalar(code)))
     }
 
-    /// Declares a function that returns the SQL expression `body`, in which `@name` is replaced by the schema of the
-    /// extension `name`. Calls in the body must pass exactly the declared argument types, so that an overload that a
-    /// user creates in such a schema cannot be a better match.
+    /// Declares a function that returns the SQL expression `body`. In `body`, `@name` is replaced by the schema of the
+    /// extension `name`. Calls in the body must pass exactly the declared argument types. Otherwise a user could create
+    /// an overload in that schema that matches better.
     pub fn sql_function(&mut self, signature: &str, body: &'static str) -> &mut Function {
         let function = self.declare_function(signature, None);
         function.body = Some(body);

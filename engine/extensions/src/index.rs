@@ -1,5 +1,5 @@
-//! Support for the two kinds of operator class that extension types are indexed with: by bounds and by terms. Both may
-//! return false positives, so rows are rechecked.
+//! Support for the two kinds of operator class that index extension types. One kind stores lower and upper bounds, and
+//! the other a value's searchable parts (terms). Both may return false positives, so rows are rechecked.
 
 use redoubt_error::{PgError, code};
 use redoubt_functions::extension::{ExtensionType, TypeIo};

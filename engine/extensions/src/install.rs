@@ -174,8 +174,8 @@ impl<'a> Installer<'a> {
         Ok(text)
     }
 
-    /// Looks up a type by name. It can be a built-in type, one of the extension's own types, or the type that has the
-    /// same name as a required extension.
+    /// Looks up a type by name. The name can denote a built-in type, one of the extension's own types, or a type that a
+    /// required extension names after itself (such as `cube`).
     fn type_oid(&self, name: &str) -> PgResult<Oid> {
         let found = match (name.strip_suffix("[]"), builtin_type_by_name(name)) {
             (Some(element), _) => self.ddl.catalog_view().array_type(self.type_oid(element)?)?,

@@ -1,8 +1,8 @@
 //! The `ltree` extension: paths of labels in a tree, and patterns that match them.
 //!
-//! All three types are stored as text. A dot sorts before every character allowed in a label, so paths sort label by
-//! label. The exception is the hyphen: it is replaced by a slash in the key, and the original text is stored after the
-//! key.
+//! `ltree`, `lquery` and `ltxtquery` are stored as text. Paths sort label by label, because a dot sorts before every
+//! character allowed in a label, except the hyphen. A hyphen is therefore replaced by a slash in the value's sort key,
+//! and the original text is stored after the key.
 
 mod pattern;
 mod search;

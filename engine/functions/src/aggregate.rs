@@ -31,8 +31,8 @@ pub trait InternalState: Any + Send {
         None
     }
 
-    /// The bytes of memory that grow with the number of input rows; 0 for states of a fixed size. Must be cheap,
-    /// because it is called after every row.
+    /// The size in bytes of the part of the state that grows with the number of input rows; 0 for states of a fixed
+    /// size. Must be cheap, because it is called after every row.
     fn heap_bytes(&self) -> usize {
         0
     }

@@ -6,8 +6,8 @@ use md5::{Digest, Md5};
 use redoubt_error::{PgError, PgResult};
 use std::ops::RangeInclusive;
 
-/// When a summary's minimum or maximum has to move to cover a new value, it moves further by `(max - min)` divided by
-/// this number.
+/// A BRIN summary's range is widened with some slack. When its minimum or maximum moves to cover a new value, that
+/// bound moves an extra `(max - min)` divided by this number.
 const BOUND_WIDENING_DIVISOR: u128 = 16;
 const BOUND_BYTES: usize = 16;
 const HEADER_BYTES: usize = 1 + 2 * BOUND_BYTES;
@@ -58,7 +58,8 @@ struct Summary<'a> {
     has_nulls: bool,
     min: u128,
     max: u128,
-    /// Data specific to the column's class. If it is empty, it excludes no values.
+    /// The part of a column's summary that is specific to its operator class, such as a Bloom filter. If it is empty,
+    /// it rules out no values.
     class_data: &'a [u8],
 }
 
@@ -102,7 +103,8 @@ impl BrinLayout {
         out
     }
 
-    /// Appends a column's summary of one value, given as its key or, in an inclusion class, its GiST key.
+    /// Appends a column's BRIN summary of a single value. The value is given as its index key, or as its GiST key if
+    /// the column has an inclusion operator class.
     pub fn summarize(&self, column: usize, key: Option<&[u8]>, out: &mut Vec<u8>) {
         let class = self.classes[column];
         let Some(key) = key else { return Summary { has_nulls: true, ..EMPTY_SUMMARY }.write(class, out) };
@@ -122,8 +124,8 @@ impl BrinLayout {
             .write(class, out);
     }
 
-    /// Returns the union of two summaries. With `with_slack`, the bounds of `one` are widened further than `other`
-    /// requires.
+    /// Returns the union of two summaries. With `with_slack`, each bound of `one` that must move to cover `other` is
+    /// moved further than necessary.
     ///
     /// # Errors
     /// `XX002` for a corrupted summary.

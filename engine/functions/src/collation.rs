@@ -97,7 +97,8 @@ impl Collation {
         of_language.or(self.is_builtin.then_some(BUILTIN_PROVIDER_VERSION)).map(Into::into)
     }
 
-    /// Returns the collator, if it also applies to `citext` and `jsonb`.
+    /// Returns the collator for `citext` and `jsonb` values: this collation's collator, or `None` if that applies only
+    /// to text.
     pub fn citext_and_jsonb_collator(self) -> Option<&'static Collator> {
         self.collator.filter(|collator| collator.orders_citext_and_jsonb)
     }
@@ -223,8 +224,9 @@ pub(crate) fn check_deterministic(ctx: &CallContext<'_>, purpose: &str) -> PgRes
 
 /// An ordering of values: the type's default operator class, under a collator.
 ///
-/// The methods that take an [`Env`] use each row field's own collation. The others use the one collator for all strings
-/// in the value, or its [per-field collators](Collator::for_fields) if it has them.
+/// The methods that take an [`Env`] compare each field of a row under that field's own collation. The other methods use
+/// this ordering's collator for all strings in the value, unless it holds [a collator for each
+/// field](Collator::for_fields).
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ValueOrder {
     /// The values' type.

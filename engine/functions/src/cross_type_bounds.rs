@@ -16,9 +16,9 @@ pub fn has_cross_type_bounds(types: [Oid; 2]) -> bool {
         .any(|family| types.iter().all(|type_oid| family.contains(type_oid)))
 }
 
-/// Converts `value` to search bounds of the type `type_oid`. Returns one or more values in ascending order, which
-/// include all values of that type that equal `value`. No value before the first is greater than `value`, and no value
-/// after the last is less. Returns `None` if the value needs no conversion.
+/// Converts `value` to bounds for searching an index of the type `type_oid`. Returns one or more bounds in ascending
+/// order, or `None` if `value` needs no conversion. Every value of that type that equals `value` is among the bounds.
+/// Values below the first bound are at most `value`, and values above the last are at least `value`.
 pub fn cross_type_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<Vec<Datum>> {
     let locals_us = match (type_oid, value) {
         (FLOAT4, Datum::Float8(wide)) => return Some(vec![Datum::Float4(*wide as f32)]),

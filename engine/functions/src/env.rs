@@ -143,7 +143,7 @@ pub trait Env {
     /// Returns the current settings. This is cheap: it only increments a reference count.
     fn settings(&self) -> Arc<Settings>;
 
-    /// Whether the session rejects a construct that is accepted only while `redoubt.strict` is off.
+    /// Whether the session rejects this leniency: a construct that is accepted only while `redoubt.strict` is off.
     fn rejects_leniency(&self, leniency: Leniency) -> bool {
         leniency.is_rejected(false)
     }
@@ -314,9 +314,9 @@ pub trait Env {
         Ok(None)
     }
 
-    /// Returns the GiST key that covers all of a column's values, if the user may read them. It is taken from an index
-    /// whose `consistent` function has one of `symbols`. With `inherited`, returns `None` for a table that has
-    /// children.
+    /// Returns the GiST key that covers all of a column's values, if the user may read them. The key comes from an
+    /// index on the column whose `consistent` function is named in `symbols`. If `inherited` is set and the table has
+    /// children, returns `None`.
     ///
     /// # Errors
     /// `42703` when there is no such column.
@@ -372,8 +372,8 @@ pub trait Env {
     /// Returns `self` for downcasting, for functions in the crate that implements this trait.
     fn as_any(&self) -> &dyn Any;
 
-    /// Calls a function defined in the crate that implements this trait, which needs more access to the session than
-    /// [`Env::as_any`] gives. `function` is a function pointer whose type only that crate can name.
+    /// Calls a function that needs more access to the session than [`Env::as_any`] gives. Such functions are defined in
+    /// the crate that implements this trait. `function` is a function pointer whose type only that crate can name.
     ///
     /// # Errors
     /// Fails if the function fails, and with `XX000` if there is no session.

@@ -160,8 +160,8 @@ fn scan_hex(bytes: &[u8]) -> Option<(Literal<'static>, usize)> {
     Some((Literal::Hex { mantissa, exponent }, at + suffix))
 }
 
-/// Rounds `mantissa * 2^exponent` to `bits` of precision, half to even, with the smallest
-/// representable power of two given. The result is exact as a double.
+/// Rounds `mantissa * 2^exponent` to `bits` of precision, half to even. The target type's smallest representable power
+/// of two is `2^min_exponent`. The result is exact as a double.
 fn hex_value(mantissa: u128, exponent: i64, bits: u32, min_exponent: i64) -> f64 {
     if mantissa == 0 {
         return 0.0;

@@ -71,8 +71,8 @@ pub trait GistClass: Debug + Send + Sync {
         0.0
     }
 
-    /// Returns the strategy number for the function of a symmetric distance operator. Needed for types whose classes
-    /// support different distances.
+    /// Returns the strategy number of a symmetric distance operator, given the function that implements the operator.
+    /// Needed where a type's operator classes support different distance operators.
     fn distance_strategy(&self, _function: &str) -> Option<i16> {
         None
     }
@@ -88,8 +88,8 @@ pub trait GistClass: Debug + Send + Sync {
         None
     }
 
-    /// Whether leaves also store the original values, for index-only scans, when the class is declared for this type.
-    /// This is part of the on-disk format.
+    /// Whether index leaves also store the original values, for index-only scans. `class_type` is the type for which
+    /// the operator class is declared. The answer is part of the on-disk format.
     fn stores_values(&self, class_type: crate::Oid) -> bool {
         let _ = class_type;
         false

@@ -206,8 +206,8 @@ impl Jsonb {
         }
     }
 
-    /// Compares top-level values as PostgreSQL does. A top-level scalar counts as a one-element array that sorts before
-    /// real one-element arrays, so the empty array sorts first.
+    /// Compares top-level values as PostgreSQL does. A top-level scalar counts as a one-element array, and sorts before
+    /// real one-element arrays. Shorter arrays sort first, so the empty array sorts before every scalar.
     pub fn compare(&self, other: &Self) -> Ordering {
         self.compare_collated(other, None)
     }
@@ -383,7 +383,7 @@ const ENTRY_CONTAINER: u32 = 0x5000_0000;
 const ENTRY_KIND_MASK: u32 = 0x7000_0000;
 const ENTRY_HAS_OFFSET: u32 = 0x8000_0000;
 const COUNT_MASK: u32 = 0x0FFF_FFFF;
-/// The interval between the entries of a stored container that hold an offset. All other entries hold a length.
+/// In a stored `jsonb` array or object, one entry in this many holds an offset. All other entries hold a length.
 const OFFSET_STRIDE: usize = 32;
 
 impl Jsonb {

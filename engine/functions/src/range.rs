@@ -199,8 +199,8 @@ pub(crate) fn cmp_spans(a: &[Span], b: &[Span], order: ValueOrder) -> Ordering {
     unequal.unwrap_or_else(|| a.len().cmp(&b.len()))
 }
 
-/// Returns the smallest span that contains both. If two bounds are equal, the second span's is used, which matters
-/// because equal values can have different text.
+/// Returns the smallest span (interval of values) that contains both `a` and `b`. Where their bounds are equal, `b`'s
+/// bound is used. The choice matters because equal values can print differently.
 pub(crate) fn covering_span(a: &Span, b: &Span, order: ValueOrder) -> Span {
     let lower = if a.start().cmp(b.start(), order).is_lt() { a } else { b };
     let upper = if a.end().cmp(b.end(), order).is_gt() { a } else { b };

@@ -50,8 +50,8 @@ const COMPILE_BYTES_PER_PATTERN_BYTE: usize = 200;
 /// Beyond it the expression is reported as too complex.
 const MAX_DISSECTION_ATTEMPTS: usize = 5_000_000;
 
-/// The limit on the text's size times the automata's size, up to which the search of `regex-automata` is used. That
-/// search cannot be interrupted, and at this limit it takes some tens of milliseconds at worst.
+/// The threshold for using the `regex-automata` search, which cannot be interrupted. That search is used if the text's
+/// size times the automata's size is at most this value. It then takes some tens of milliseconds at worst.
 const MAX_UNINTERRUPTIBLE_WORK: usize = 1 << 28;
 
 /// A match: the range of the whole match, and of each group that participated.
@@ -72,12 +72,13 @@ pub(crate) struct Regex {
     /// The maximum length of a text that is passed to `fast_search`.
     max_fast_search_bytes: usize,
     /// The interruptible search used for long texts, built on first use. It is `None` if the pattern is a list of words
-    /// too large for an automaton, which `fast_search` matches in one pass.
+    /// that is too large for an automaton. `fast_search` matches such a list in one pass.
     interruptible_search: OnceCell<Option<RefCell<InterruptibleSearch>>>,
     is_exact_as_dfa: bool,
     /// Whether every match ends at the end of the text.
     is_anchored_at_end: bool,
-    /// A fast path that is tried first for finding the groups of a simple sequence.
+    /// A fast path for finding capture groups without backtracking. It is tried first if the expression is a simple
+    /// sequence of parts.
     greedy_matcher: Option<GreedyMatcher>,
     automata: RefCell<FxHashMap<(NodeId, usize), Rc<Automaton>>>,
 }
@@ -321,9 +322,9 @@ impl Automaton {
     }
 }
 
-/// Translates a node to the library's syntax tree. Constructs that an automaton cannot evaluate are over-approximated:
-/// lookaround is always satisfied, and a back reference matches anything that its group could. Inside a back reference
-/// (`relaxed`), anchors are dropped too, because they applied at the group's position.
+/// Translates a node to the syntax tree of `regex-syntax`. Constructs that an automaton cannot evaluate are
+/// over-approximated: lookaround is always satisfied, and a back reference becomes a copy of its group. `relaxed` is
+/// set inside such a copy, and drops anchors, because they apply only at the group's own position.
 fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
     match &tree.nodes[id] {
         Node::Empty | Node::WordBoundary(_) | Node::Lookaround { .. } => Hir::empty(),
@@ -452,8 +453,8 @@ impl SubmatchSearch<'_> {
     }
 
     /// Finds the capture groups of a sequence that has no lookaround or back references. It is a fast path tried before
-    /// [`Self::dissect_sequence`]. If a part has only one possible end, the rest is known to match from there, and
-    /// parts after the last group are skipped.
+    /// [`Self::dissect_sequence`]. If a part has only one possible end, the remaining parts must match from there and
+    /// need no check. Parts after the last group are skipped.
     fn dissect_regular_sequence(
         &mut self,
         id: NodeId,
@@ -495,8 +496,8 @@ impl SubmatchSearch<'_> {
         Ok(true)
     }
 
-    /// Divides a matched text among the parts of a sequence, starting at part `first`. That part takes its preferred
-    /// length among those that let the rest match.
+    /// Divides a matched text among the parts of a sequence, starting at part `first`. That part takes the longest text
+    /// (or the shortest, if it is non-greedy) that still lets the later parts match.
     #[recursive::recursive]
     fn dissect_sequence(&mut self, id: NodeId, first: usize, start: usize, end: usize) -> PgResult<bool> {
         let regex = self.regex;
@@ -524,8 +525,8 @@ impl SubmatchSearch<'_> {
     }
 
     /// Divides a matched text among the iterations of a repetition. Each iteration takes the length that the repeated
-    /// part prefers, and groups keep what the last iteration matched. Empty iterations are made only if the minimum
-    /// count requires them, but one iteration is tried even if none is required, so that groups are set.
+    /// part prefers, and groups keep what the last iteration matched. An iteration is empty only if the minimum count
+    /// requires that. As an exception, one iteration is tried even if the minimum is zero, so that groups are set.
     fn dissect_repetition(
         &mut self,
         node: NodeId,

@@ -34,8 +34,8 @@ pub const IS_JSON_FN_NAME: &str = "sql_json_predicate";
 /// The name of the internal function that implements JSON_EXISTS, JSON_QUERY and JSON_VALUE. It takes [`JsonQueryArgs`]
 /// with one clause.
 pub const QUERY_FN_NAME: &str = "sql_json_query";
-/// The name of the internal function that implements JSON_TABLE. Its [`JsonQueryArgs`] have one clause for each row
-/// path, followed by that path's columns and then its nested paths.
+/// The name of the internal function that implements JSON_TABLE. In its [`JsonQueryArgs`], each row path has one
+/// clause. That clause is followed by the clauses of the path's columns, and then by those of its nested paths.
 pub const TABLE_FN_NAME: &str = "json_table";
 
 /// The values of [`PathClause::kind`].

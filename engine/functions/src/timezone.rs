@@ -42,7 +42,7 @@ pub struct Zone {
     initial_type_index: usize,
     /// The transitions in ascending order: a Unix time, and the index of the local time type that starts then.
     transitions: Vec<(i64, usize)>,
-    /// Whether times after the last transition follow the transition table, repeated every 400 years.
+    /// Whether times after the last transition are resolved by repeating the transition table every 400 years.
     /// `repeats_before_table` says the same of times before the first transition.
     repeats_after_table: bool,
     repeats_before_table: bool,
@@ -310,8 +310,8 @@ impl Zone {
         }
     }
 
-    /// Returns the local time type that an abbreviation denotes in this zone: its last use before a Unix time, or else
-    /// its first use after it.
+    /// Returns the local time type that an abbreviation denotes in this zone at a given Unix time. That is the type of
+    /// the abbreviation's last use before that time, or else of its first use afterwards.
     pub(crate) fn resolve_abbreviation(&self, abbreviation: &str, unix_s: i64) -> Option<&LocalTimeType> {
         let position = self.transitions.partition_point(|(at, _)| *at <= unix_s);
         let (past, future) = self.transitions.split_at(position);

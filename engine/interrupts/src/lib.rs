@@ -80,8 +80,9 @@ pub fn check_periodically() -> PgResult<()> {
     if steps.is_multiple_of(CALLS_PER_FULL_CHECK) || memory::is_sample_due() { check_now() } else { Ok(()) }
 }
 
-/// A very cheap interrupt check for loops that allocate a little per iteration and only run long if they allocate a
-/// lot. It costs one comparison, and does nothing while the statement uses less than [`memory::MEASUREMENT_STEP_BYTES`].
+/// A very cheap interrupt check for loops that allocate a little in each iteration, so that a long run always uses much
+/// memory. It costs one comparison, and does nothing while the statement uses less than
+/// [`memory::MEASUREMENT_STEP_BYTES`].
 ///
 /// # Errors
 /// Same as [`check`].

@@ -34,8 +34,8 @@ use std::time::{Duration, Instant};
 pub const MEASUREMENT_STEP_BYTES: usize = 4 << 20;
 /// The number of bytes that a thread may allocate and free between two samples of its counters.
 const SAMPLE_INTERVAL_BYTES: u64 = 1 << 20;
-/// The interval between measurements of the process's memory while it is near the limit. Timed measurements are needed
-/// because allocated memory only becomes resident when it is written to, which the allocator's counters do not show.
+/// The interval between measurements of the process's memory while it is near the limit. Allocated memory only becomes
+/// resident when it is written to. The allocator's counters do not show that, so timed measurements are needed.
 const MEASURE_EVERY: Duration = Duration::from_millis(5);
 /// The value of [`AllocationMeter::next_sample_bytes`] for a thread whose allocations are not charged to any account.
 const NEVER_SAMPLE: u64 = u64::MAX;

@@ -44,8 +44,8 @@ pub struct Aggregation {
 }
 
 impl Aggregation {
-    /// Makes an aggregation that only removes duplicates keep the `needed` slots of each group's first row, including
-    /// row marks. Such a node returns that row in the same slots as its input.
+    /// If this aggregation only removes duplicates, makes it keep the `needed` value slots of each group's first row,
+    /// including row marks. Such a node returns the first row in the slots that its input used.
     pub(crate) fn preserve_needed_slots(&mut self, needed: &SlotSet, input: &SlotSet) {
         if self.keys.first().is_some_and(|key| key.slot == self.key_output_slots[0]) {
             let kept =
@@ -87,8 +87,8 @@ pub struct AggCall {
     pub filter: Option<CompiledValue>,
     /// Computes the arguments and the sort keys.
     pub program: Program,
-    /// The slot just before the first argument. It receives the transition state if the transition function is an
-    /// ordinary scalar function.
+    /// The value slot just before that of the first argument. The transition state is passed in this slot if the
+    /// transition function is an ordinary scalar function.
     pub state_slot: Slot,
     /// The number of aggregated arguments, excluding sort keys that are not arguments.
     pub arg_count: u16,

@@ -1,4 +1,5 @@
-//! The state that accumulates while one statement is planned: the frame, range-table entries, nodes and call sites.
+//! The state that accumulates while one statement is planned: range-table entries, nodes, call sites, and the frame
+//! (the array of values that an execution works on).
 
 use crate::metadata::ColumnStats;
 use crate::metadata::{PlannerContext, Rewrite};
@@ -45,7 +46,8 @@ pub(crate) struct Builder<'a> {
     pub remote_tables: BTreeMap<usize, std::rc::Rc<crate::foreign::RemoteTable>>,
     /// The range-table entries that an UPDATE, DELETE or MERGE changes, with that command.
     pub scanned_targets: Vec<(usize, CommandType)>,
-    /// Scans that replace the Append of a whole inheritance tree, because all its other tables were excluded.
+    /// The scans that stand for a whole inheritance tree without an Append node. This happens when all but one of the
+    /// tree's tables were excluded.
     pub single_child_scans: Vec<NodeId>,
     /// The plan nodes created so far.
     pub nodes: Vec<PlanNode>,
@@ -64,8 +66,8 @@ pub(crate) struct Builder<'a> {
     /// For each query level under construction, innermost last, the subplans compiled into its expressions, in order of
     /// compilation.
     pub compiled_subplans: Vec<Vec<SubPlanId>>,
-    /// The estimated number of rows for which the node under construction evaluates its expressions: its own row count,
-    /// or an input's if that is larger.
+    /// The estimated number of rows for which the node under construction evaluates its expressions. This is the node's
+    /// own row count, or the row count of one of its inputs if that is larger.
     pub expression_rows: f64,
     /// The estimated number of times that nested loops start the node under construction.
     pub expression_loops: f64,
@@ -78,7 +80,8 @@ pub(crate) struct Builder<'a> {
     pub may_recheck_rows: bool,
     /// The subqueries that are a plain UNION ALL and return the same rows each time they run.
     pub repeatable_unions: RelSet,
-    /// The UNION ALL subqueries whose entries in `referenced_columns` have already been reduced to the needed columns.
+    /// The UNION ALL subqueries whose entries in `referenced_columns` have already been reduced to the columns that the
+    /// statement needs.
     pub narrowed_unions: RelSet,
     /// Whether the statement changes data or locks rows.
     pub writes_or_locks_rows: bool,
@@ -145,8 +148,8 @@ impl ChildColumns {
 pub(crate) struct CteState {
     /// The definition, with its range-table entries renumbered. It is taken out when the query is planned.
     pub definition: Option<Cte>,
-    /// The data needed to plan the query again for other outer columns. It is set when a query that reads outer columns
-    /// is first planned.
+    /// For a correlated WITH query, the data needed to plan it again with different expressions for its outer columns.
+    /// It is set when the query is first planned.
     pub correlated: Option<Box<CorrelatedCte>>,
     /// The plan of the WITH query, once it has been planned.
     pub plan: Option<CtePlan>,
@@ -316,14 +319,15 @@ impl<'a> Builder<'a> {
         column_var(range, index as i16 + 1, self.ranges[range].column_types[index])
     }
 
-    /// Returns the number of subplans compiled so far at the current query level. It serves as the `mark` argument of
-    /// `replace_sublinks_with_subplans`.
+    /// Returns the number of subplans compiled so far at the current query level. Callers pass this number to
+    /// `replace_sublinks_with_subplans` as `mark`.
     pub(crate) fn compiled_subplan_count(&self) -> usize {
         self.compiled_subplans.last().map_or(0, Vec::len)
     }
 
-    /// Replaces the subqueries in `exprs`, which are kept for EXPLAIN, by references to the subplans compiled since
-    /// `mark`. The compiler visited them in the same order.
+    /// Replaces the subqueries in `exprs` by references to their subplans, for EXPLAIN. `mark` is the number of
+    /// subplans that this query level had before `exprs` were compiled. The later subplans are in the same order as the
+    /// subqueries.
     pub(crate) fn replace_sublinks_with_subplans<'e>(
         &mut self,
         exprs: impl IntoIterator<Item = &'e mut Expr>,

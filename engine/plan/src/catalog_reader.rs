@@ -422,7 +422,8 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>> {
         let rows = self.view.families_of_operator(operator)?;
         let btree = rows.iter().filter(|row| row.amopmethod == BTREE && row.amoppurpose == 's');
-        /// The family `record_image_ops`. Its equality differs from the one that merge joins use for rows.
+        /// The OID of the operator family `record_image_ops`. Its equality differs from the equality by which merge
+        /// joins compare rows.
         const RECORD_IMAGE_OPS: Oid = 3194;
         Ok(btree
             .filter(|row| row.amopfamily != RECORD_IMAGE_OPS || row.amopstrategy != 3)

@@ -92,8 +92,8 @@ impl<'b, 'a> Compiler<'b, 'a> {
         Program { steps: self.steps.into() }
     }
 
-    /// Emits the steps that compute an expression, and returns the slot of its result. That is `target` if one is
-    /// given. Otherwise a column, constant or parameter stays in its own slot.
+    /// Emits the steps that compute an expression, and returns the slot of its result. The result goes to `target`, if
+    /// given. Without a target, a column, constant or parameter stays in its own slot.
     pub(crate) fn emit_expr(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {
         redoubt_functions::interrupts::check_periodically()?;
         match expr {

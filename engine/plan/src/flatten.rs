@@ -24,8 +24,9 @@ pub(crate) struct EnclosingLevel {
     ctes: Vec<CteUse>,
     /// The `EvaluationId` that all window functions of this query level share.
     identity: EvaluationId,
-    /// The subqueries in the keys of the level's grouping sets, before and after renumbering. They are recorded so that
-    /// another occurrence of the same subquery still compares equal to the key afterwards.
+    /// The subqueries in the keys of the level's grouping sets, before and after their range-table entries are
+    /// renumbered. With this record, another occurrence of the same subquery still compares equal to the key after
+    /// renumbering.
     grouping_key_subqueries: Vec<(SubLink, Option<SubLink>)>,
 }
 
@@ -329,7 +330,7 @@ fn grouping_key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
 }
 
 /// Returns the expressions that the result of a materialized WITH query depends on: its outer columns and its volatile
-/// function calls. A query without outer columns runs only once, so its volatile calls are not included.
+/// function calls. A query without outer columns runs only once, so the volatile calls of such a query are left out.
 fn cte_dependencies(query: &Query) -> Vec<Expr> {
     let mut inputs = outer_columns(query);
     if !inputs.is_empty() {

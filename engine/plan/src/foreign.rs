@@ -17,8 +17,8 @@ pub struct ForeignScan {
     pub relids: Vec<Oid>,
     /// The destination slots, if the rows come from a single table. Otherwise each [`RemoteColumn`] has a slot.
     pub table_columns: Option<ScanColumns>,
-    /// The command that modifies the scanned rows, if any. Unless the remote query performs it, each row ends with its
-    /// `tableoid` and `ctid`.
+    /// The command that modifies the scanned rows, if any. Each scanned row then ends with its `tableoid` and `ctid`,
+    /// unless the remote query performs the command itself.
     pub modifying_command: Option<CommandType>,
     /// The query for the remote server. A table of `file_fdw` has none.
     pub remote_query: Option<RemoteQuery>,
@@ -64,10 +64,10 @@ pub struct RemoteQuery {
     pub value_exprs: Vec<Expr>,
     /// The columns of the remote query's result.
     pub columns: Vec<RemoteColumn>,
-    /// The conditions that were sent to the remote server and that read other tables. They are tested again locally
-    /// after a concurrent update of one of those tables.
+    /// The conditions that were sent to the remote server although they also read other tables. They are tested again
+    /// locally after a concurrent update of one of those tables.
     pub recheck: Option<Filter>,
-    /// The slots that the values are computed from. The query is sent again when one of them changes.
+    /// The slots from which `values` are computed. The remote query is sent again when one of these slots changes.
     pub value_input_slots: SlotSet,
     /// Whether the remote query has LIMIT or OFFSET.
     pub has_limit: bool,

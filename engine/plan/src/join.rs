@@ -18,7 +18,7 @@ pub enum JoinType {
     Right,
     /// A full join, which returns the matching pairs, plus the unmatched rows of both sides.
     Full,
-    /// A semi join, which returns each outer row that has a match once.
+    /// A semi join, which returns each outer row that has a match, and returns it only once.
     Semi,
     /// An anti join, which returns the outer rows that have no match.
     Anti,

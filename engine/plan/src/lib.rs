@@ -1,8 +1,8 @@
 //! The planner, which turns an analyzed query into a tree of physical nodes.
 //!
-//! [`plan`] turns a typed query tree into a [`Plan`]. A plan is immutable and shareable, and all its references are
-//! resolved to numbered slots of one frame, so execution needs no lookups. Costs and choices follow PostgreSQL's
-//! planner, so that EXPLAIN shows plans of the same shape.
+//! [`plan`] turns a typed query tree into a [`Plan`]. A plan is immutable and shareable. All its references are
+//! resolved to positions (slots) in one array of values (the frame), so execution needs no lookups. Costs and choices
+//! follow PostgreSQL's planner, so that EXPLAIN shows plans of the same shape.
 
 pub mod aggregate;
 pub mod bloom;

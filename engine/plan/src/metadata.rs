@@ -37,7 +37,8 @@ pub struct RelationSize {
     pub all_visible_pages: i32,
 }
 
-/// A support function of an operator family, and its `pg_proc.oid`, by which a language's handler finds it.
+/// A support function of an operator family, with its `pg_proc.oid`. A language's call handler needs the OID to find
+/// the function.
 pub type SupportFunction = (ScalarFn, Oid);
 
 /// A member table of an inheritance tree, or a partition.
@@ -218,8 +219,8 @@ pub struct TableWriteInfo {
     /// The CHECK constraints with their names, in the order in which they are checked. They refer to range-table
     /// entry 0.
     pub checks: Vec<(Arc<str>, Expr)>,
-    /// The old and the new type of a field whose type has changed, if [`redoubt_analyze::find_field_type_change`] found
-    /// one in the CHECK constraints. It is set only if `redoubt.strict` rejects such constraints.
+    /// The old and the new type of a field that a CHECK constraint uses and whose type has changed, as found by
+    /// [`redoubt_analyze::find_field_type_change`]. It is set only if `redoubt.strict` rejects such constraints.
     pub retyped_field: Option<[Oid; 2]>,
     /// For a partition, its partition constraint, which refers to range-table entry 0.
     pub partition_constraint: Vec<Expr>,
@@ -265,8 +266,8 @@ pub struct ForeignKey {
     pub table_name: Arc<str>,
     /// The referencing table's schema name.
     pub table_schema: Arc<str>,
-    /// Whether the referencing table is partitioned. Its partitions have their own constraints, but only this one
-    /// performs the referential actions.
+    /// Whether the referencing table is partitioned. Its partitions have their own foreign key constraints, but only
+    /// the constraint of the partitioned table performs the referential actions.
     pub is_partitioned: bool,
     /// The referencing columns.
     pub columns: Vec<i16>,
@@ -280,8 +281,8 @@ pub struct ForeignKey {
     pub referenced_is_partitioned: bool,
     /// The referenced columns.
     pub referenced_columns: Vec<i16>,
-    /// The definition of the referenced table when this struct was built. It may change, because the table is not
-    /// locked until the key is enforced.
+    /// The definition that the referenced table had when this struct was built. The table may have changed since,
+    /// because it is not locked until the foreign key is enforced.
     pub referenced_definition: Arc<Relation>,
     /// The definition of the referencing table when this struct was built.
     pub definition: Arc<Relation>,
@@ -378,7 +379,8 @@ pub trait PlanCatalog {
     fn user_comparison_function(&self, _family: Oid, _type_oid: Oid) -> PgResult<Option<SupportFunction>> {
         Ok(None)
     }
-    /// Returns all B-tree families of an operator, including that of `*=`, which joins cannot use.
+    /// Returns all B-tree families of an operator. This includes the family of `*=`, although joins cannot use that
+    /// family.
     fn btree_families(&self, operator: Oid) -> PgResult<Vec<Oid>>;
     /// Returns an operator's strategy number in an operator family of any access method. Returns `None` if it is not a
     /// member, or if no index can evaluate it.

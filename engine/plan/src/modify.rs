@@ -58,8 +58,8 @@ pub struct ModifyTable {
     /// For each attribute, whether a foreign key could reference it, because it is in a unique index that is neither
     /// partial nor on expressions.
     pub is_column_referenceable: Vec<bool>,
-    /// For each attribute of an UPDATE, whether no expression or index reads it and nothing writes it. A TOASTed value
-    /// of such an attribute need not be fetched. The list may be empty.
+    /// For each attribute in an UPDATE, whether it is neither written, nor read by any expression or index. A TOASTed
+    /// value of such an attribute need not be fetched. The list may be empty.
     pub is_column_unread: Vec<bool>,
     /// The ON CONFLICT clause, if there is one.
     pub on_conflict: Option<OnConflictPlan>,
@@ -80,8 +80,8 @@ pub struct ModifyTable {
     pub recheck: Recheck,
     /// The member tables, if the target is an inheritance tree or a partitioned table.
     pub target_tree: Option<Box<TargetTree>>,
-    /// For a member table, the slots and types of the row's columns in the layout of the statement's target, for error
-    /// messages. Empty for a standalone table.
+    /// For a member table of an inheritance tree, the slot and type of each column of the row, for error messages. They
+    /// are in the column order of the table that the statement names. Empty for a standalone table.
     pub error_columns: Vec<(Slot, Oid)>,
     /// For a partitioned target, routes new rows, and rows that an UPDATE moves, to their partitions.
     pub routing: Option<Box<Routing>>,
@@ -100,7 +100,7 @@ impl ModifyTable {
     }
 }
 
-/// The slots for the values that RETURNING reads other than the columns of the statement's tables.
+/// The value slots from which RETURNING reads OLD, NEW and `merge_action()`.
 #[derive(Debug, Default)]
 pub struct ReturningSlots {
     /// The slots of OLD, by the attribute numbers of the node's own table.
@@ -280,8 +280,8 @@ pub struct SourceMark {
     pub may_search_other_rows: bool,
 }
 
-/// The identity of the row that a row mark refers to. If an outer join has null-extended the FROM item, the ctid or the
-/// mark's table OID is NULL.
+/// The identity of the row that a row mark refers to. If an outer join has null-extended the marked FROM item, the ctid
+/// or the table OID is NULL.
 #[derive(Debug)]
 pub enum MarkedRow {
     /// The slot with the row's ctid.

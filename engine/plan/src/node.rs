@@ -1,4 +1,5 @@
-//! Plans: immutable trees of physical nodes over one frame of slots.
+//! Plans: immutable trees of physical nodes. All nodes work on one array of values (the frame), whose positions are
+//! called slots.
 //!
 //! Execution never modifies a plan, so any number of executions in any number of sessions can share it. Nodes are
 //! stored in an arena and refer to their children by number. The executor keeps its per-node state separately, under
@@ -45,7 +46,8 @@ pub struct Plan {
     pub nodes: Vec<PlanNode>,
     /// The top node.
     pub root: NodeId,
-    /// The initial contents of the frame: constants, and NULL elsewhere.
+    /// The initial contents of the frame, the array of values that an execution works on. It holds the plan's
+    /// constants, and NULL elsewhere.
     pub frame: Vec<Datum>,
     /// The slots that take the values of `$1`, `$2`, ...; `None` for one that is not used.
     pub param_slots: Vec<Option<Slot>>,
@@ -69,16 +71,17 @@ pub struct Plan {
     pub permissions: Vec<Permission>,
     /// Whether the statement neither changes data nor locks rows.
     pub read_only: bool,
-    /// The start and end time of planning. `pg_stat_statements` takes the value out at the first execution.
+    /// The start and end time of planning. `pg_stat_statements` consumes this value when the plan is first executed.
     pub planning_period: std::sync::Mutex<Option<std::ops::Range<std::time::Instant>>>,
     /// The number of partitions that would be subject to pruning if the parameter values were known.
     pub prunable_partition_count: usize,
     /// Whether the planner might find a much better plan if it knew the parameter values.
     pub is_parameter_sensitive: bool,
-    /// Whether any of the plan's tables had pages at planning time. The estimates do not show this, because they assume
-    /// ten pages for a new table even while it is empty.
+    /// Whether any of the plan's tables had pages at planning time. The planner's size estimates cannot tell, because
+    /// they assume ten pages for a new table even while it is empty.
     pub has_nonempty_table: bool,
-    /// Whether a cast may run a domain's constraints, whose calls are not among the plan's call sites.
+    /// Whether a cast may run a domain's constraints. The function calls in those constraints are not listed in
+    /// `call_sites`.
     pub checks_domains: bool,
     /// Whether the functions that the plan calls may change data or see changes. It is computed when a PL/pgSQL loop
     /// first iterates over the plan's rows.
@@ -157,15 +160,15 @@ pub struct PlanNode {
     pub kind: NodeKind,
     /// The filter condition. Rows that do not satisfy it are skipped.
     pub filter: Option<Filter>,
-    /// The slots whose TOASTed values the scans below leave unread. This node fetches them between its filter and its
-    /// projection.
+    /// The slots with TOASTed values that this node fetches, because the scans below it left them unread. The fetch
+    /// happens between the node's filter and its projection.
     pub deferred_fetches: Vec<Slot>,
     /// The projection, which is computed for every returned row.
     pub projection_program: Program,
     /// The subplans that this node's expressions call.
     pub subplans: Vec<crate::subplan::SubPlanId>,
-    /// The subplans and WITH queries that a nested loop resets for each outer row, and a recursive union for each
-    /// iteration.
+    /// The subplans and WITH queries whose cached results this node resets. A nested loop resets them for each outer
+    /// row, and a recursive union for each iteration.
     pub dependent_caches: DependentCaches,
     /// The slots that are written in this subtree and read above it. A node that buffers rows must save them, and an
     /// outer join sets them to NULL.
@@ -386,7 +389,8 @@ impl NodeKind {
     }
 }
 
-/// Merges sorted inputs. They all write the same slots, so the node buffers one row of each.
+/// Merges sorted inputs. All inputs write their rows to the same value slots, so the node buffers one row of each
+/// input.
 #[derive(Debug)]
 pub struct MergeAppend {
     /// The input nodes.

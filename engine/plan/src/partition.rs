@@ -78,8 +78,8 @@ pub struct PartitionColumn {
 }
 
 impl PartitionColumn {
-    /// Whether the planner can infer a row's partition from this column: a query computes and compares its values
-    /// exactly as they were when the rows were stored.
+    /// Whether the planner can infer a row's partition from this key column. That requires queries to compute and
+    /// compare the column's values exactly as was done when the rows were stored.
     pub(crate) fn determines_partition(
         &self,
         env: &dyn redoubt_functions::Env,
@@ -185,17 +185,17 @@ fn compare_key_with_bound(types: &[ValueOrder], key: &[Datum], end: &[RangeDatum
 
 /// The interval of values that a query selects for each column of a partition key.
 pub(crate) trait KeyIntervals {
-    /// Returns whether a value is below, inside or above the column's interval. If `side` is `Less` or `Greater`, the
-    /// position just below or just above the value is tested instead.
+    /// Returns whether a value is below, inside or above the interval that the query selects for a key column. If
+    /// `side` is `Less` or `Greater`, the position just below or just above the value is tested instead.
     fn compare_with_interval(&self, column: usize, value: &Datum, side: Ordering) -> Ordering;
     /// Whether the column's interval contains at most one value.
     fn is_single_value(&self, column: usize) -> bool;
     fn excludes_null(&self, column: usize) -> bool;
 }
 
-/// Returns whether the keys next to a range bound are below, inside or above the selected intervals. With `is_before`,
-/// these are the last keys before the bound. Otherwise they are the first keys from the bound on. A column is
-/// considered only if each earlier column is restricted to one value.
+/// Returns whether the keys next to a range bound are below, inside or above the intervals in `wanted`. With
+/// `is_before`, the last keys before the bound are tested. Otherwise the first keys at or after the bound are tested. A
+/// key column is considered only if each earlier column is restricted to one value.
 fn compare_bound_with_intervals(wanted: &impl KeyIntervals, end: &[RangeDatum], is_before: bool) -> Ordering {
     for (column, part) in end.iter().enumerate() {
         let side = match (end.get(column + 1), is_before) {
@@ -342,7 +342,7 @@ impl PartitionLookup {
         self.positions_in_order[partition]
     }
 
-    /// Returns a lookup with the same key in which a single partition accepts every row.
+    /// Returns a `PartitionLookup` for the same partition key, with a single partition that accepts every row.
     pub(crate) fn with_single_partition(&self) -> PartitionLookup {
         PartitionLookup::new(self.strategy, self.key_orders.clone(), &[PartitionBound::Default])
     }
@@ -385,8 +385,9 @@ impl PartitionLookup {
         found.or(self.default_partition)
     }
 
-    /// Returns the pairs of partitions, one from each of two tables with compatible keys, that may hold equal non-NULL
-    /// keys. Pairs may be repeated. Returns `None` if neither hash modulus divides the other.
+    /// Returns the pairs of partitions, one from `self` and one from `other`, that may hold equal non-NULL keys. The
+    /// two tables must have compatible partition keys. Pairs may be repeated. Returns `None` for hash partitioning if
+    /// neither modulus divides the other.
     pub(crate) fn overlapping_pairs(&self, other: &PartitionLookup) -> Option<Vec<(usize, usize)>> {
         let mut pairs = Vec::from_iter(self.default_partition.zip(other.default_partition));
         for (value, _) in self.list_values.iter().chain(&other.list_values) {

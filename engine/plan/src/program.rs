@@ -1,10 +1,11 @@
-//! Compiled expressions: flat programs over the frame's slots.
+//! Compiled expressions: flat programs that work on the frame, an execution's array of values. A slot is a position in
+//! the frame.
 //!
-//! A program is a list of steps that the executor runs from the first to the last, with forward
-//! jumps for everything that SQL evaluates lazily (AND, OR, CASE, COALESCE). It follows the idea
-//! of PostgreSQL's `ExprState` steps (src/include/executor/execExpr.h); the difference is that
-//! operands are frame slots, so columns need no fetch step and constants cost nothing: their slots
-//! are filled in when the frame is made. A program never recurses, however deep its expression was.
+//! A program is a list of steps that the executor runs from the first to the last, with forward jumps for everything
+//! that SQL evaluates lazily (AND, OR, CASE, COALESCE). It follows the idea of PostgreSQL's `ExprState` steps
+//! (src/include/executor/execExpr.h), except that operands are slots. Columns therefore need no fetch step. Constants
+//! cost nothing, because their slots are filled in when the frame is made. A program never recurses, however deep its
+//! expression was.
 
 mod slots;
 
@@ -373,8 +374,9 @@ pub struct ArrayOp {
     pub out: Slot,
     /// The call site of the operator.
     pub site: CallSiteId,
-    /// The type by which the elements can be hashed, and the number of the execution's array cache that holds the hash
-    /// table. It is set if only equal elements affect the result. A long array is hashed when it occurs a second time.
+    /// Set if the array can be searched through a hash table, because only elements equal to the scalar affect the
+    /// result. Holds the type by which elements are hashed, and the index of the per-execution cache for the hash
+    /// table. A long array is hashed the second time that it is seen.
     pub hashed: Option<(Oid, u32)>,
 }
 

@@ -1,7 +1,7 @@
 //! Records the expressions that a node's projection was compiled from.
 //!
-//! Any node can compute values from its rows, and does so for all query levels that end at it. EXPLAIN uses these
-//! records to separate those levels again.
+//! Any node can compute values from its rows. If a node is the top node of several nested query levels, it computes the
+//! outputs of all of them. EXPLAIN uses these records to separate those levels again.
 
 use crate::builder::Builder;
 use crate::node::{NodeId, PlanNode};

@@ -18,7 +18,8 @@ use std::sync::Arc;
 const LESS_STRATEGY: u8 = 1;
 pub(crate) const EQUAL_STRATEGY: u8 = 3;
 const GREATER_STRATEGY: u8 = 5;
-/// The maximum number of combinations of lists and ORs that are searched for a key of several columns.
+/// The maximum number of combinations of value lists and OR arms that pruning examines for a multi-column partition
+/// key.
 const MAX_COMBINATIONS: usize = 256;
 
 /// The run-time pruning of an Append or Merge Append, which selects the children to scan.
@@ -28,8 +29,8 @@ pub struct Pruning {
     pub operands: Vec<CompiledValue>,
     /// For each operand, whether it needs an outer row or a subquery.
     pub(crate) needs_outer_row: Vec<bool>,
-    /// For each operand, whether an error in it may be ignored. The scans raise the error again if a row reaches the
-    /// condition.
+    /// For each operand, whether pruning may ignore an error in computing it. The partition scans raise the error again
+    /// if a row reaches the condition with that operand.
     pub(crate) may_ignore_error: Vec<bool>,
     pub(crate) root: PruneNode,
 }
@@ -203,8 +204,8 @@ impl<'a> BoundSearch<'a> {
         Ok(found.unwrap_or_else(|| (0..self.info.lookup.ordered_partitions().len()).collect()))
     }
 
-    /// Returns the candidates for rows that pass all of `tests`, `known` and `open`. At most `budget` combinations of
-    /// alternatives are tried.
+    /// Returns the partitions that may have rows which pass every test in `tests`, `known` and `open`. At most `budget`
+    /// combinations of alternatives are tried.
     fn candidates_for_all(
         &self,
         tests: &'a [KeyTest],

@@ -1,6 +1,6 @@
-//! Binary-compatible casts. In PostgreSQL they only relabel a value, but here they may also change its kind of datum.
-//! Integers and object identifiers share their bits, and so do any types that a user-defined cast without a function
-//! connects.
+//! Binary-compatible casts. In PostgreSQL they only relabel a value, but here they may also have to change the `Datum`
+//! variant that holds it. Integers and object identifiers keep their bits in such a cast. So do any two types that a
+//! user has connected with a cast WITHOUT FUNCTION.
 
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, types};

@@ -16,8 +16,8 @@ pub struct ScanColumns {
     pub relid: Oid,
     /// User columns: attribute number (1-based) and slot, ascending by number.
     pub columns: Box<[(i16, Slot)]>,
-    /// The column slots that receive only the location of a TOASTed value. A node above fetches it, as listed in its
-    /// `deferred_fetches`.
+    /// The column slots in which the scan stores only the location of a TOASTed value. A node above the scan fetches
+    /// the value, and lists the slot in its `deferred_fetches`.
     pub deferred_slots: crate::slot::SlotSet,
     /// The slots of text columns that go directly to the result, without any node reading or storing them.
     pub output_only_slots: crate::slot::SlotSet,
@@ -150,8 +150,8 @@ pub struct IndexScan {
     pub expected_entries: Option<usize>,
 }
 
-/// Describes how an index scan runs without rechecking its conditions on the rows. Whether it may do so depends on the
-/// search values, so it is decided for each search.
+/// Describes how an index scan runs if it can skip rechecking its conditions on the rows. Whether the recheck can be
+/// skipped depends on the search values, so that is decided for each search.
 #[derive(Debug)]
 pub struct ExactSearch {
     /// The columns to decode before the filter, excluding those that only the recheck reads.

@@ -26,8 +26,9 @@ impl Slot {
     }
 }
 
-/// The slots of a table's row, one for each attribute. This is not a plain range of the frame, because TOASTed values
-/// in it may not have been fetched yet. The executor provides the whole row only after fetching them.
+/// The value slots of a table's row, one for each attribute. A separate type prevents reading them directly, because
+/// TOASTed values in the row may not have been fetched yet. The executor provides the whole row only after fetching
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowSlots(pub(crate) Slot);
 

@@ -48,7 +48,8 @@ pub struct SubPlan {
     pub tests: Vec<Expr>,
 }
 
-/// The cached results that depend on some slots. The node that writes new values to those slots resets them.
+/// The subplans and WITH queries whose cached results depend on the value slots that one node writes. That node resets
+/// the results whenever it writes new values.
 #[derive(Debug, Default)]
 pub struct DependentCaches {
     /// Subqueries that cache a value or a hash table.

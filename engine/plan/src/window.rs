@@ -107,8 +107,8 @@ pub enum WindowFunction {
         kind: BuiltinWindow,
         /// Computes the arguments for a row.
         program: Program,
-        /// A separate program for each argument, because the value is computed on a different row than the offset and
-        /// the default.
+        /// A separate program for each argument of the window function. They are separate because `lag` and `lead`
+        /// compute their value on a different row than their offset and default.
         arg_programs: Box<[Program]>,
         /// The slot of the first argument.
         first_arg: Slot,

@@ -63,9 +63,9 @@ thread_local! {
     static IS_CATCHING_UNWIND: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs code that calls [`count_steps`] or a geometry library, and converts unwinding into an error. That includes
-/// panics: the libraries panic on some invalid shapes, and they contain no server state that could be left
-/// inconsistent.
+/// Runs code that calls [`count_steps`] or a geometry library, and converts unwinding into an error. Panics are
+/// converted too, because the libraries panic on some invalid shapes. That is safe, because the libraries hold no
+/// server state that could be left inconsistent.
 pub fn guard<T>(run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let was_guarded = IS_CATCHING_UNWIND.replace(true);
     if !was_guarded {

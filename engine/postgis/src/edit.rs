@@ -75,8 +75,8 @@ fn map_coords(mut g: Geometry, to: impl Fn(Coord) -> Coord) -> Geometry {
     g
 }
 
-/// Gives the geometry Z if `z` is set and M if `m` is set, and removes them otherwise. The arguments are the values for
-/// ordinates that are added.
+/// Gives the geometry a Z ordinate if `z` is set and an M ordinate if `m` is set, and otherwise removes that ordinate.
+/// A newly added ordinate gets the value of `z` or `m`.
 fn force_dims(mut g: Geometry, z: Option<f64>, m: Option<f64>) -> Geometry {
     let (had, dims) = (g.dims, Dims { has_z: z.is_some(), has_m: m.is_some() });
     if dims != had {

@@ -149,14 +149,14 @@ impl Geometry {
     }
 }
 
-/// The SRIDs whose Hilbert curve fills a rectangle around the origin, each with the base-2 logarithms of the
-/// rectangle's width and height. These are the smallest rectangles that reproduce a PostGIS server's sort order; the
-/// test `sort_key` determines them.
+/// The SRIDs for which the Hilbert curve that sorts geometries fills a rectangle around the point (0, 0). Each comes
+/// with the base-2 logarithms of the rectangle's width and height. These are the smallest rectangles that reproduce a
+/// PostGIS server's sort order; the test `sort_key` determines them.
 const HILBERT_RECTANGLES: [(i32, [u32; 2]); 3] = [(3395, [26, 26]), (3857, [26, 26]), (WGS84_SRID, [9, 8])];
 
-/// Returns the Hilbert curve position of a bounding box's center, by which geometries are sorted. The curve runs over
-/// the bits of single-precision numbers. For an SRID in `HILBERT_RECTANGLES`, that SRID's rectangle is first mapped to
-/// the numbers from 1 to 2, which are evenly spaced.
+/// Returns the Hilbert curve position of a bounding box's center, by which geometries are sorted. The curve's
+/// coordinates are the bit patterns of single-precision floats. For an SRID in `HILBERT_RECTANGLES`, that SRID's
+/// rectangle is first scaled to the range from 1 to 2, where floats are evenly spaced.
 pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
     let Bounds { min, max } = bounds.rounded_to_f32();
     let center = min.zip_with(max, |low, high| f64::from(((low + high) / 2.0) as f32));

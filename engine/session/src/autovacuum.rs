@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 pub(crate) const AUTOVACUUM_USER: &str = "postgres";
 /// The stack size of autovacuum threads, the same as that of sessions.
 const STACK_BYTES: usize = 16 << 20;
-/// How many launcher rounds pass between examinations of all tables, including unchanged ones. These remove the
+/// The launcher examines all tables, including unchanged ones, once in this many rounds. Such a round also removes the
 /// counters of dropped tables.
 const ROUNDS_PER_FULL_SCAN: u64 = 60;
 /// The number of tables examined under one snapshot.

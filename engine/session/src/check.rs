@@ -229,8 +229,9 @@ impl CheckRun<'_> {
         (error.code() == code::ADMIN_SHUTDOWN).then_some(error)
     }
 
-    /// Checks one table in a new session. A new session keeps one owner's functions from leaving state behind for
-    /// another owner's. It also means that a statement that copies or drops the database waits for only one table.
+    /// Checks one table in a new session, so that functions of one table's owner cannot leave state behind for those of
+    /// another owner. As a further benefit, a statement that copies or drops the database waits for only one table's
+    /// check.
     fn check_table(
         &mut self,
         database: Oid,

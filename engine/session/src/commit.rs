@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 /// How long all commits are made synchronous after a statement has had to wait for another session's asynchronous
 /// commit.
 const FORCED_SYNCHRONOUS_PERIOD_US: i64 = 1_000_000;
-/// The number of commits that changed only temporary tables after which the log is flushed.
+/// The log is flushed after this many commits that changed only temporary tables.
 const TEMPORARY_COMMITS_PER_FLUSH: u8 = 64;
 
 /// The LSN up to which the log must be durable before a session's output may be sent.

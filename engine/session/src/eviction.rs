@@ -69,7 +69,8 @@ impl PreparedStatement {
         Ok(dml.tree.get_or_init(|| tree))
     }
 
-    /// Rebuilds the evicted plan, unless it would be out of date by now.
+    /// Rebuilds a prepared statement's plan after it was evicted to free memory, unless that plan would be out of date
+    /// by now.
     #[cold]
     pub(crate) fn rebuild_plan(&self, scope: &StatementScope<'_>) -> PgResult<()> {
         self.has_evicted_plan.store(false, Ordering::Relaxed);

@@ -237,8 +237,8 @@ impl Session {
         }
     }
 
-    /// Saves the state of the open portals before another statement runs, because it may change the rows and the
-    /// definitions of their tables.
+    /// Saves the state of the open portals before another statement runs. That statement may change the rows or the
+    /// definitions of the portals' tables.
     #[inline]
     pub(crate) fn save_portals_before_statement(&self) -> PgResult<()> {
         if self.portals.is_empty() || self.is_in_failed_block() {

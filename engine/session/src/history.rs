@@ -183,8 +183,8 @@ fn redoubt_session_history(
     })))
 }
 
-/// `redoubt_sampled_plan`. It prints the stored plan rather than replanning, because planning another role's text would
-/// run that role's functions with the caller's privileges.
+/// `redoubt_sampled_plan`: prints the plan stored with an activity sample. The statement is not replanned, because
+/// planning another role's text would run that role's functions with the caller's privileges.
 fn sampled_plan(
     instance: &Instance,
     env: &StatementEnv<'_>,

@@ -99,7 +99,8 @@ type ReadConfigFilesFn = Box<dyn Fn() -> ConfigurationFiles + Send + Sync>;
 /// A callback that reloads and applies the configuration, and reports the outcome in the server log.
 type ReloadFn = Box<dyn Fn(&Instance) + Send + Sync>;
 
-/// The callback that wakes a session that is waiting for its client when it is interrupted. `None` until one is set.
+/// The callback that wakes a session if an interrupt arrives while the session waits for its client. `None` until one
+/// is set.
 pub(crate) type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
 
 /// A session's entry in the registry, through which other sessions access it.

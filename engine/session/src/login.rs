@@ -250,8 +250,8 @@ pub struct LoginSecret {
 
 impl Instance {
     /// Returns a user's stored credentials. If the user does not exist or has no valid password, returns a mock
-    /// verifier that no proof matches and that is the same on every attempt, so that a client cannot tell these cases
-    /// apart.
+    /// verifier that no proof matches. The mock is the same on every attempt, so that a client cannot tell it from a
+    /// real verifier.
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.

@@ -291,7 +291,8 @@ impl Instance {
     }
 
     /// Stops retaining notifications for listeners that are moving here from another instance (see
-    /// [`Instance::retain_notifications`]). Frees the retained notifications that no current listener has left to read.
+    /// [`Instance::retain_notifications`]). Frees the retained notifications, except those that a current listener has
+    /// yet to read.
     pub fn release_notifications(&self) {
         self.notifications.with_queue(Queue::stop_retaining);
     }

@@ -14,16 +14,17 @@ use redoubt_page::Lsn;
 use rustc_hash::FxHashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How many of a session's commits must wait for the log because of `nextval` before the sequence is pre-logged. A
-/// pre-logged sequence skips values after a crash, so one that is used only occasionally is not pre-logged.
+/// A sequence is pre-logged (its values are reserved in the log in advance) once `nextval` has made this many of a
+/// session's commits wait for the log. A pre-logged sequence skips values after a crash, so a rarely used sequence is
+/// not pre-logged.
 const WAITS_BEFORE_PRELOGGING: u8 = 2;
 
 /// Tracks a session's use of sequences that are not pre-logged, to decide when to start pre-logging one. Pre-logging
 /// reserves values in the log in advance, so that `nextval` need not wait for the log.
 #[derive(Default)]
 pub(crate) struct PreloggingCandidate {
-    /// The last sequence that the session took a value from and that is not pre-logged, and the `local_xid` of that
-    /// transaction.
+    /// The last sequence without pre-logging from which the session took a value, and the `local_xid` of the
+    /// transaction that took it.
     pub(crate) last_used_sequence: Option<(ListedSequence, u32)>,
     commit_wait_count: u8,
 }
@@ -51,7 +52,8 @@ pub(crate) struct PreloggedSequences {
     /// The state of the list of pre-logged sequences. Locked while the copy of the list in the volume is changed.
     list: Mutex<ListState>,
     /// The current reservation of values for each pre-logged sequence. This lock is taken while page latches are held.
-    /// A sequence is added after its list entry is in the log, and removed before that entry is overwritten.
+    /// A sequence is added here after its entry in the volume's list of pre-logged sequences is logged, and is removed
+    /// before that entry is overwritten.
     reservations: Mutex<Reservations>,
 }
 

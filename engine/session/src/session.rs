@@ -316,9 +316,9 @@ impl Session {
         (lsn > Lsn::ZERO).then_some(lsn)
     }
 
-    /// Whether the session's next transaction should be delayed by admission control because it would probably wait for
-    /// a lock anyway. It is delayed only if no other session can be waiting for this one, and if no timeout could be
-    /// exceeded.
+    /// Whether admission control should delay the session's next transaction, which would probably wait for a lock
+    /// anyway. A transaction is delayed only if no other session can be waiting for this session, and the delay could
+    /// not exceed a timeout.
     #[inline]
     pub fn needs_admission_control(&self) -> bool {
         let timeouts = [Parameter::StatementTimeout, Parameter::LockTimeout, Parameter::TransactionTimeout];

@@ -46,8 +46,8 @@ pub struct MovedSession {
     /// They are listed separately because another release may not know these parameters.
     #[serde(default)]
     defaults: Vec<(String, String, bool)>,
-    /// The names of the custom parameters among `settings`. They are marked because any user could set them here, but a
-    /// library on the next instance may define them.
+    /// The names of the custom parameters among `settings`. They are listed because any user could set them on this
+    /// instance, whereas a library on the next instance may define them as its own parameters.
     #[serde(default)]
     custom_names: Vec<String>,
     session_user: String,

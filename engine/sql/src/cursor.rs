@@ -36,8 +36,8 @@ pub(crate) struct Cursor<'t> {
     nesting_depth: usize,
     /// Maximum height of the subexpressions parsed so far within the current expression.
     pub(crate) expr_height: usize,
-    /// The token index range of the last sequence of consecutive opening parentheses that was counted, cached so that
-    /// it is scanned only once.
+    /// The token index range of the most recently counted sequence of opening parentheses. It is cached so that each
+    /// sequence is scanned only once.
     cached_paren_run: Cell<(usize, usize)>,
     /// The byte offset and line number from the most recent `line_number_at` call, from which the next call counts.
     cached_line_number: Cell<(usize, u32)>,

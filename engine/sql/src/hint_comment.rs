@@ -34,8 +34,9 @@ impl HintComment {
     }
 }
 
-/// Attaches to each statement its first hint comment. A statement without one gets the first statement's hint comment,
-/// if that is a leading one. The statements begin at byte `from` of `text`.
+/// Attaches to each statement the first hint comment inside it. A statement without one inherits the hint comment of
+/// the first statement, if that comment is at the start of the first statement. The statements begin at byte `from` of
+/// `text`.
 #[cold]
 pub(crate) fn attach_to_statements(
     statements: &mut [Statement],

@@ -1,8 +1,8 @@
 //! The lexer. It follows the rules of PostgreSQL's scanner (src/backend/parser/scan.l).
 //!
-//! Token types come from sqlparser, but token boundaries follow PostgreSQL, which differs from sqlparser's tokenizer
-//! for operators (`@-`, `|&`), numbers, dollar quotes, continued strings and escapes. Every span is on line 1 with
-//! columns equal to byte offsets plus one, so it converts to a byte range without a line table.
+//! Token types come from the sqlparser crate, but token boundaries follow PostgreSQL. The two differ for operators
+//! (`@-`, `|&`), numbers, dollar quotes, continued strings and escapes. Every token's span claims to be on line 1, and
+//! its columns are byte offsets plus one. A span therefore converts to a byte range without a line table.
 
 mod backslashes;
 mod strings;

@@ -1,9 +1,9 @@
 //! Replaces literals in a parse tree with parameters, where they serve only as values: comparisons in WHERE,
 //! assignments in SET, rows of INSERT ... VALUES, and LIMIT counts.
 //!
-//! A literal that the walk does not reach is left in place, which is always correct. In GROUP BY and ORDER BY a number
-//! may be a column position, and equal expressions must stay equal. Patterns and function arguments remain constants so
-//! that the planner can use them.
+//! All other literals are left in place, which is always correct. GROUP BY and ORDER BY are skipped, because a number
+//! there may be a column position, and their expressions must stay equal to copies elsewhere. Patterns and function
+//! arguments remain constants so that the planner can use them.
 
 use crate::normalise::{LiteralKind, LiteralToken};
 use crate::tree::*;
@@ -25,7 +25,8 @@ pub fn parameterize_literals(statement: &mut DmlStatement, literals: &[LiteralTo
     parameterizer.params
 }
 
-/// The kinds of literal that may become parameters in a given context. Subqueries do not inherit the mode.
+/// The kinds of literal that may become parameters in a given context. A subquery does not inherit this choice from its
+/// context.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ReplaceableLiterals {
     Nothing,
@@ -124,8 +125,9 @@ impl Parameterizer<'_> {
         }
     }
 
-    /// Replaces the literals in conditions with parameters. Constant conditions are skipped, because the planner must
-    /// be able to fold them and drop the expressions that they guard, which might fail if evaluated.
+    /// Replaces the literals in conditions with parameters. Constant conditions are skipped, so that the planner can
+    /// still fold them. Folding drops the expressions that such a condition guards, which might fail if they were
+    /// evaluated.
     fn visit_conditions<'e>(
         &mut self,
         exprs: impl IntoIterator<Item = &'e mut Expr>,

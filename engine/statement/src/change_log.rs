@@ -26,8 +26,8 @@ pub(crate) struct TableDescriptionCache {
     validated_for_command: Option<(Xid, SubId, CommandId)>,
     has_replication_slot: bool,
     needs_column_details: bool,
-    /// Whether any replication slot's plugin outputs materialized views. If none does, as with `pgoutput`, their rows
-    /// are not logged, so that a large refresh cannot put those slots at risk.
+    /// Whether any replication slot's plugin outputs materialized views (`pgoutput` does not). If none does, the rows
+    /// of materialized views are not logged, so that a large REFRESH cannot put the slots at risk.
     needs_materialized_views: bool,
     catalog_state: Option<CatalogState>,
     /// Each table's description, with the transaction that last logged it. `None` for a table that is not replicated.

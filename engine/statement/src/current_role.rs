@@ -69,8 +69,8 @@ impl Transaction<'_> {
     }
 
     /// Checks that a function's SET clause may set `role` or `session_authorization` to `name`. When the call ends, the
-    /// current user is restored from the settings, so the change is only allowed if the calling user is the one that
-    /// the settings specify.
+    /// current user is restored from those two settings. The change is therefore allowed only if the settings already
+    /// specify the calling user.
     pub(crate) fn authorize_role_change_for_call(self, parameter: Parameter, name: &str) -> PgResult<()> {
         if self.state.resolved_roles.borrow().current_user_oid.unwrap_or(self.session_info.login_oid)
             != self.session_info.user_oid()

@@ -31,11 +31,11 @@ pub(crate) struct RunningStatements {
     /// The running statements, sorted by number.
     running: Vec<StatementEntry>,
     started_count: u64,
-    /// The nesting level of the outermost subtransaction in which a statement that wrote nothing was abandoned, that
-    /// is, dropped without being finished or aborted.
+    /// The nesting level of the outermost subtransaction that has an abandoned statement that wrote nothing. A
+    /// statement is abandoned if it is dropped without being finished or aborted.
     abandoned_query_level: Option<usize>,
-    /// The nesting level of the outermost subtransaction in which a statement that may have written was abandoned, that
-    /// is, dropped without being finished or aborted.
+    /// The nesting level of the outermost subtransaction that has an abandoned statement that may have written. A
+    /// statement is abandoned if it is dropped without being finished or aborted.
     abandoned_write_level: Option<usize>,
     /// Whether a partition was added, shrinking the range of a default partition, while any statement of this
     /// transaction was running.

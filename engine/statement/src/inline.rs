@@ -112,7 +112,8 @@ struct Inliner<'a, 'e> {
     env: &'a StatementEnv<'e>,
     /// The stack of functions whose bodies are being inlined.
     function_stack: Vec<Oid>,
-    /// Whether a function on the stack is recursive or nested too deeply. If so, none of them is inlined.
+    /// Whether one of the nested functions that are being inlined is recursive or nested too deeply. If so, none of
+    /// them is inlined.
     is_recursive: bool,
     info: InliningInfo,
 }

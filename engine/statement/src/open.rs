@@ -126,9 +126,9 @@ impl StatementScope<'_> {
         }
     }
 
-    /// Analyzes a statement whose relations are not locked yet. If analysis fails, this waits for their locks, because
-    /// a schema migration that holds them may be about to make the statement valid. Returns `None` if the caller should
-    /// retry in a new scope.
+    /// Analyzes a statement whose relations are not locked yet. If analysis fails, this waits for the relations' locks,
+    /// because a transaction that holds them may be about to commit DDL that makes the statement valid. Returns `None`
+    /// if the caller should retry in a new [`StatementScope`].
     ///
     /// # Errors
     /// Fails if `analyze` fails or a lock cannot be acquired.

@@ -37,8 +37,9 @@ pub struct PlanConditions {
     /// The format settings at planning time. A change to the session's settings replaces this `Arc`, so comparing its
     /// address shows whether the settings are unchanged (`settings/derived.rs`).
     formats: Arc<FormatSettings>,
-    /// The snapshot's LSN, if it is older than the catalogs. Such a snapshot may be unable to use some indexes, and may
-    /// see partitions that later ones do not, so its plans are valid for no other snapshot.
+    /// The LSN of the snapshot for reading rows, if that snapshot is older than the one for the catalogs. Such a
+    /// snapshot may be unable to use some indexes, and may see partitions that later snapshots do not. Its plans are
+    /// therefore valid for no other snapshot.
     old_snapshot_lsn: Option<Lsn>,
     /// The earliest command ID for which the plan is valid. This excludes snapshots, such as a cursor's, that predate
     /// the transaction's own catalog changes.

@@ -40,9 +40,9 @@ impl Transaction<'_> {
         result
     }
 
-    /// Rejects an action, inside a security-restricted operation, whose effect on the session would outlast that
-    /// operation. The action may be allowed if the table's owner requested the operation, since it then cannot escalate
-    /// privileges.
+    /// Rejects an action inside a security-restricted operation. Called for actions whose effect on the session would
+    /// outlast the operation. The action may be allowed if the table's owner requested the operation, since no
+    /// privileges can then be gained.
     ///
     /// # Errors
     /// `42501` if the action is rejected.

@@ -1,8 +1,9 @@
 //! Handles row types that a statement uses without naming their relations.
 //!
-//! A routine that waits for a schema migration returns rows with the new columns, which its caller would interpret with
-//! the old ones. The calling statement therefore waits for the migration first, by briefly locking the relation. It
-//! does not retain the lock, because two calls of a function that locks or truncates the table would then deadlock.
+//! A called routine may wait for another transaction that changes a table's columns. It would then return rows with the
+//! new columns, which the calling statement would interpret with the old ones. The statement therefore waits for that
+//! transaction first, by briefly locking the table. It does not retain the lock, because two calls of a function that
+//! locks or truncates the table would then deadlock.
 
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;

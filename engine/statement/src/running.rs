@@ -212,7 +212,7 @@ impl RunningStatement {
     }
 
     /// Runs a data-modifying statement to completion, including checks and triggers, and stores its result for later
-    /// fetches. Its tables are then no longer in use. The owner must call this first if other statements may run
+    /// fetches. Its tables are then no longer in use. Call this before the first fetch if other statements may run
     /// between fetches.
     ///
     /// # Errors
@@ -271,7 +271,8 @@ impl RunningStatement {
         }
     }
 
-    /// Closes several statements, newest first, because the registry removes its last entry fastest.
+    /// Closes several statements, newest first, because the session's registry of running statements removes its last
+    /// entry fastest.
     pub fn close_all(mut statements: Vec<RunningStatement>) {
         statements.sort_unstable_by_key(|statement| statement.registration.sequence_number);
         statements.into_iter().rev().for_each(RunningStatement::close);

@@ -26,9 +26,9 @@ pub const PG_TEMP: &str = "pg_temp";
 pub struct StatementScope<'a> {
     /// The transaction that the statement belongs to.
     pub tx: Transaction<'a>,
-    /// The store for reading the latest committed catalogs, which is refreshed after each relation lock. It is the
-    /// latest state at every isolation level, because an older state combined with the transaction's own catalog
-    /// changes would be inconsistent.
+    /// The store for reading catalogs, which is refreshed after each relation lock. It shows the latest committed
+    /// catalogs at every isolation level, because older catalogs would be inconsistent with the transaction's own
+    /// catalog changes.
     store: PageStore<'a>,
     /// The catalogs as they were when the scope was created. A running plan's functions use these, as the plan does.
     initial_store: PageStore<'a>,
@@ -46,8 +46,8 @@ pub struct StatementScope<'a> {
     creation_schema: CreationSchema,
     /// The session's temporary schema, if it has one.
     pub(crate) temporary_schema: Option<Oid>,
-    /// Whether the scope plans a constraint's query, which excludes a partition with a pending detach at any isolation
-    /// level.
+    /// Whether this scope is for planning a query that enforces a constraint. At every isolation level, such a query
+    /// excludes partitions whose detach is pending.
     pub(crate) is_for_constraint_query: bool,
     /// Whether the scope's queries look for rows that violate constraints, so that the planner must not assume the
     /// constraints hold.
@@ -191,8 +191,8 @@ impl<'a> StatementScope<'a> {
         StatementScope::current(tx)
     }
 
-    /// Creates a scope with the latest snapshot, at any isolation level. This does not take the transaction's own
-    /// snapshot, which must come after any LOCK TABLE.
+    /// Creates a scope with the latest snapshot, at any isolation level. This does not establish the transaction
+    /// snapshot, which must be taken only after any LOCK TABLE.
     pub fn latest(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
         let snapshot = tx.txn().latest_snapshot()?;
         StatementScope::with_snapshots(tx, snapshot, None)

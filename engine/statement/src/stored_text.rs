@@ -66,8 +66,8 @@ pub fn stored_expression_to_sql(
 }
 
 /// Returns a form in which the stored expressions of two tables can be compared, regardless of their attribute numbers.
-/// The expression is converted to SQL and parsed again first. That moves some casts, and the other expression may have
-/// been through the same conversion, in a dump or in an older volume format.
+/// The expression is first converted to SQL and parsed again, which moves some casts. This is needed because a dump or
+/// an older volume format may have put the other table's expression through the same conversion.
 pub fn comparable_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
     let sql = stored_expression_to_sql(scope, text, table)?;
     match stored_expression_to_sql(scope, &sql, table) {

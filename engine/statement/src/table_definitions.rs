@@ -1,6 +1,6 @@
-//! Detects changes to the table definitions that a plan relies on, for a plan that waits to start while other
-//! statements run: that of a bound portal, or of a cursor that changes rows. Its tables are not yet in use, so the
-//! session's own DDL may change them.
+//! Detects changes to the table definitions that a plan relies on. The plan of a bound portal, or of a cursor that
+//! changes rows, waits to start while other statements run. Its tables do not count as in use yet, so the session's own
+//! DDL may change them.
 
 use crate::in_use::{named_tables, with_rule_plans, written_tables};
 use crate::run::PlannedStatement;
@@ -20,8 +20,8 @@ use std::sync::Arc;
 /// A snapshot of the definitions of a plan's tables.
 pub struct TableDefinitions {
     tables: BTreeMap<Oid, Option<TableDefinition>>,
-    /// The column names of those tables and of the plan's row types. The plan does not depend on them, but the meaning
-    /// of the statement's text does.
+    /// The column names of the plan's tables and row types. The plan does not depend on these names, but the meaning of
+    /// the statement's text does.
     column_names: BTreeMap<Oid, Vec<Arc<str>>>,
 }
 
@@ -111,8 +111,8 @@ impl TableDefinition {
     }
 
     /// Whether a plan built for this table definition is still correct for the definition `now`. Dropped columns are
-    /// harmless, and so are new ones unless the plan stores rows. If the table has new storage, the plan finds it when
-    /// it runs, but a query is not compatible because its snapshot may see no rows there.
+    /// harmless, and so are new ones unless the plan stores rows. A plan finds a table's new storage when it runs. New
+    /// storage still makes a query incompatible, because the query's snapshot may see no rows there.
     fn is_compatible_with(&self, now: &TableDefinition, stores_rows: bool, is_query: bool) -> bool {
         self.related_objects == now.related_objects
             && (!is_query || self.storage == now.storage)

@@ -47,8 +47,9 @@ enum TextPlanState {
 struct ParameterizedPlan {
     cached: CachedPlan,
     literal_params: Vec<LiteralParam>,
-    /// The expressions over the literals that the planner would have constant-folded. They are evaluated first, so that
-    /// their errors are raised even if the statement processes no rows.
+    /// The expressions over the statement's literals that the planner would have constant-folded, had the literals not
+    /// become parameters. They are evaluated before the plan runs, so that their errors are raised even if the
+    /// statement processes no rows.
     literal_expressions: Option<RowEvaluator>,
 }
 

@@ -64,8 +64,7 @@ pub struct StatementState {
     pub work_space: WorkSpace,
     /// The number of running functions that execute with their owner's privileges.
     pub(crate) security_definer_depth: Cell<u32>,
-    /// Whether a security-restricted operation is running on a table owned by a role other than the one that requested
-    /// it.
+    /// Whether a security-restricted operation is running that was requested by a role other than the table's owner.
     pub(crate) is_restricted_for_other_owner: Cell<bool>,
     /// Whether a stored definition is being recreated from its SQL.
     pub is_recreating_definition: Cell<bool>,

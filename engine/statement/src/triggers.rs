@@ -234,7 +234,8 @@ fn row_datum(table: &Relation, values: Option<&[Datum]>) -> Datum {
     Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: values.into() }))
 }
 
-/// The names of a WHEN condition's row parameters. The last two hold the system columns of the first two.
+/// The names of a WHEN condition's row parameters. The last two parameters hold the system columns of the rows `old`
+/// and `new`.
 pub const ROW_PARAMETER_NAMES: &[&str] = &["old", "new", "old", "new"];
 
 fn row_types(table: &Relation) -> Vec<Oid> {

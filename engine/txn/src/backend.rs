@@ -53,7 +53,7 @@ pub struct Backend {
     /// The `local_xid` of the transaction that last waited for a lock, or 0 if none has.
     pub(crate) last_waiting_local_xid: AtomicU32,
     pub(crate) temporary_commits: crate::temporary_commits::TemporaryCommits,
-    /// The LSN up to which further output promises the client that the log is durable; see
+    /// The LSN up to which the log must be durable before any more output is sent to the client; see
     /// [`Backend::record_acknowledged_lsn`].
     acknowledged_lsn: AtomicU64,
     /// The LSN of the last non-transactional change; see [`Backend::record_permanent_change`].
@@ -183,8 +183,8 @@ impl Backend {
         kept
     }
 
-    /// Returns the LSN up to which further output promises the client that the log is durable. This is the highest LSN
-    /// passed to [`Backend::record_acknowledged_lsn`].
+    /// Returns the LSN up to which the log must be durable before any more output is sent to the client. This is the
+    /// highest LSN passed to [`Backend::record_acknowledged_lsn`].
     #[inline]
     pub fn acknowledged_lsn(&self) -> Lsn {
         Lsn::new(self.acknowledged_lsn.load(Ordering::Relaxed))

@@ -19,9 +19,9 @@ use crate::xid::{CommandId, Xid};
 const BORROWED_SNAPSHOT_BACKEND: BackendId = BackendId::new(u32::MAX - 2);
 
 impl TxnManager {
-    /// Sets the lowest LSN at which this instance can still use another instance's snapshot. For an older snapshot, row
-    /// versions may have been removed from the pages, or the transaction table may no longer have the LSNs of the
-    /// commits that it must not see.
+    /// Sets the lowest LSN at which this instance can still use another instance's snapshot. An older snapshot may need
+    /// row versions that have been removed. It may also need commit LSNs that are no longer in the transaction table,
+    /// to tell which commits it must not see.
     pub fn set_min_borrowable_lsn(&self, lsn: Lsn) {
         self.inner.min_borrowable_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
     }

@@ -71,8 +71,8 @@ pub(crate) struct PendingChanges {
     buffer: Vec<u8>,
 }
 
-/// A read position between two commits in the change log, together with the first page that may hold changes of later
-/// commits.
+/// A read position between two commits in the change log. It also records the first page that may hold changes of the
+/// later commits, because a transaction can write changes before it commits.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct ChangeLogCursor {
     place: ChangeLogPosition,
@@ -274,8 +274,9 @@ impl ChangeLog {
     /// Adds a commit and its remaining buffered changes to the change log. `append` must write the commit's item in a
     /// mini-transaction of at least two records.
     ///
-    /// Two records use two LSNs. That keeps both the LSN reported to clients and the next LSN at or below the commit
-    /// record's LSN, and above every earlier [`LogEnd`].
+    /// Clients are given two LSNs for a commit: the commit's own, and the next one as its end. Each record uses one
+    /// LSN, so two records make room for both. They then lie above every earlier [`LogEnd`], and at or below the commit
+    /// record's LSN.
     pub(crate) fn commit(
         &self,
         xid: Xid,

@@ -28,8 +28,9 @@ const XIDS_PER_PAGE: u64 = 672;
 const ENTRIES_OFFSET: usize = 8;
 const SPECIAL_BYTES: usize = ENTRIES_OFFSET + XIDS_PER_PAGE as usize * ENTRY_BYTES;
 
-/// The offset, in the header page, of the first block used since tracking was turned on. It follows the first tracked
-/// transaction ID (0 while tracking is off), and precedes the last commit.
+/// The offset of the header page's second field: the first block used since commit timestamp tracking was turned on.
+/// The first field is the first tracked transaction ID (0 while tracking is off). The later fields describe the last
+/// commit.
 const FIRST_BLOCK_OFFSET: usize = 8;
 const LAST_XID_OFFSET: usize = 12;
 const LAST_ENTRY_OFFSET: usize = 20;

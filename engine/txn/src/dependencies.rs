@@ -15,7 +15,8 @@ pub(crate) struct CommitDependencies {
     observed_commit_lsn: MonotonicLsn,
     tag_dependency_lsn: MonotonicLsn,
     /// The highest LSN of a commit that the connection encountered on a row that it locked or modified. Even a command
-    /// tag must wait until that commit is durable, unless [`Backend::run_blind_write`] restores the earlier value.
+    /// tag must wait until that commit is durable. The exception is [`Backend::run_blind_write`], which resets this
+    /// field to its previous value after a successful change.
     row_commit_lsn: MonotonicLsn,
 }
 

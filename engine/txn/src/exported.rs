@@ -16,8 +16,9 @@ pub(crate) struct ExportedSnapshot {
     pub(crate) exporter: BackendId,
     database: u32,
     pub(crate) snapshot: Snapshot,
-    /// For each backend, the LSNs of its commits of temporary tables that are above the snapshot's LSN but had been
-    /// acknowledged at the time of the export. A backend that imports the snapshot sees its own such commits.
+    /// For each backend, the LSNs of its commits that changed only temporary tables. Lists only commits above the
+    /// snapshot's LSN that were acknowledged before the export. A backend that imports the snapshot also sees the
+    /// commits listed for it here.
     temporary_commits: HashMap<BackendId, CommitLsns>,
 }
 

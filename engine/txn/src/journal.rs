@@ -1,5 +1,5 @@
-//! The transaction information that the writer sends to read replicas along with the redo records, and the horizon that
-//! the replicas hold back on the writer.
+//! The transaction information that the writer sends to read replicas along with the redo records. Also tracks the
+//! replicas' oldest snapshot, whose row versions the writer must retain.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;

@@ -27,8 +27,8 @@ use crate::table::{CommitTable, XidState};
 use crate::transaction::{Isolation, Txn};
 use crate::xid::{CommandId, Xid};
 
-/// The maximum number of IDs by which taking one snapshot advances the settled watermark (the ID below which all
-/// transactions have ended), so that no single snapshot does all the work.
+/// Taking a snapshot advances the settled watermark (the ID below which all transactions have ended) by at most this
+/// many IDs, so that no single snapshot does all the work.
 const MAX_WATERMARK_STEPS: usize = 1024;
 /// The time from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 const POSTGRES_EPOCH_OFFSET: Duration = Duration::from_secs(946_684_800);

@@ -68,8 +68,8 @@ impl Txn {
     /// durable, and returns its LSN. No subtransaction may be open. `version_at` reads the header of a row version.
     ///
     /// # Errors
-    /// Fails if the name is unavailable or the transaction cannot be prepared, with `40001`, or with an error from the
-    /// volume. The caller must then abort the transaction, if it is still active.
+    /// Fails if the name is unavailable or the transaction cannot be prepared, on a serialization failure (`40001`), or
+    /// on an error from the volume. The caller must then abort the transaction, if it is still active.
     pub fn prepare(
         &self,
         info: PreparedInfo,

@@ -25,8 +25,8 @@ use tile::TilePosition;
 pub(crate) use tile::{Bitmap, RowTile};
 
 const SHARD_COUNT: usize = 64;
-/// The number of slots in [`RowLocks::release_lsns`]. Rows that hash to the same slot share it, so a transaction that
-/// locks one of them may wait needlessly for a commit that unlocked another.
+/// The number of entries in [`RowLocks::release_lsns`]. Several rows can hash to the same entry. A transaction that
+/// locks one of them may then wait needlessly for a commit that unlocked another.
 const RELEASE_LSN_SLOT_COUNT: usize = 4096;
 
 /// One partition of the row lock table. Maps each [`RowTile`] (a fixed group of row positions) to the holders of locks

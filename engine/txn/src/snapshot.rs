@@ -346,8 +346,8 @@ impl Horizon {
         self.xmin
     }
 
-    /// Whether no search can still reach an index page that was unlinked at `lsn`, when `next_xid` was the next
-    /// transaction ID.
+    /// Whether an unlinked index page may be reused, because no search can still reach it. The page was unlinked at
+    /// `lsn`, and `next_xid` was the next transaction ID at that time.
     pub fn may_recycle_index_page(&self, next_xid: Xid, lsn: Lsn) -> bool {
         next_xid < self.xmin && lsn <= self.replica_lsn
     }

@@ -1,6 +1,6 @@
-//! Transactions on a standby. The writer is not aware of a standby, so it retains no row versions for it and sends it
-//! no locks. Records are therefore applied only while no session holds a snapshot or a table lock, and commit status
-//! comes only from the status pages.
+//! Transactions on a standby. Unlike for a read replica, the writer retains no row versions for a standby and sends it
+//! no locks, because it is not aware of the standby. Records are therefore applied only while no session holds a
+//! snapshot or a table lock. Commit status comes only from the status pages.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
@@ -51,7 +51,8 @@ impl SnapshotGate {
 
 impl TxnManagerState {
     /// On a standby, returns the first transaction ID that may still be running on the primary. Aborts are not logged,
-    /// so a missing commit proves an abort only for the IDs whose status pages the primary has truncated.
+    /// so a transaction without a commit may be either aborted or running. It is known to have ended only once the
+    /// primary has truncated its status page.
     pub(crate) fn first_in_doubt_xid(&self) -> Option<Xid> {
         self.snapshot_gate.is_standby.load(Ordering::Relaxed).then(|| self.status_log.first_untruncated_xid())
     }

@@ -414,9 +414,9 @@ impl Txn {
         self.relation_lock_count.load(Ordering::Relaxed)
     }
 
-    /// Returns a snapshot for reading the catalogs. It includes the catalog changes of the transactions that previously
-    /// held this transaction's relation locks. It need not wait for those changes to be durable, because [`Txn::lock`]
-    /// has already done so.
+    /// Returns a snapshot for reading the catalogs. If other transactions held this transaction's relation locks before
+    /// it, the snapshot includes their catalog changes. There is no need to wait for those changes to be durable,
+    /// because [`Txn::lock`] has already done so.
     pub fn catalog_snapshot(&self) -> Snapshot {
         self.txns.snapshot_without_waiting(&self.backend, CommandId::MAX)
     }
@@ -462,8 +462,8 @@ impl Txn {
     }
 
     /// Commits the transaction and any open subtransactions, without waiting for durability. Returns the LSN that must
-    /// be durable before the client is notified: that of the commit record or, for a transaction without an ID, that of
-    /// its dependencies and non-transactional changes.
+    /// be durable before the client is notified. That is normally the commit record's LSN. A transaction without an ID
+    /// has no such record, so the LSN then covers the commits that it depends on and its non-transactional changes.
     ///
     /// # Errors
     /// `40001`, or a failure to write the commit. The transaction has then aborted.

@@ -1,9 +1,9 @@
 //! Named behaviors that differ between PostgreSQL versions.
 //!
 //! Each behavior is listed under the major version of PostgreSQL that introduced it, whether or not Redoubt supports
-//! that version. A behavior that changed over several versions is listed under the version that completed it. A check
-//! that PostgreSQL 15 also makes, but that Redoubt's version 15 clusters do not, is a [`crate::Leniency`]. If it is in
-//! the parser, which has no access to settings, it is listed under 16 instead.
+//! that version. A behavior that changed over several versions is listed under the version that completed it. Some
+//! checks are made by PostgreSQL 15 but not by Redoubt's version 15 clusters. Such a check is a [`crate::Leniency`],
+//! unless it is in the parser. The parser has no access to settings, so its checks are listed here under version 16.
 
 use crate::PostgresVersion;
 
@@ -329,7 +329,8 @@ behaviors! {
         PlpgsqlExpressionContext,
         /// The object identity of a transform is printed without the word "on".
         ShortTransformIdentity,
-        /// `refint`'s cascade trigger propagates a new key regardless of which event it first fired for.
+        /// The cascade trigger of the `refint` extension propagates a changed key, regardless of which event the
+        /// trigger first fired for.
         RefintCascadesByEvent,
         /// `pgoutput` skips a publication that does not exist, with a warning.
         MissingPublicationsSkipped,

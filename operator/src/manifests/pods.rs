@@ -20,8 +20,8 @@ const USER_ID: u32 = 999;
 const DRAIN_SECONDS: u32 = 30;
 /// The termination grace period of an instance, which covers a switchover, draining the sessions and the shutdown.
 const INSTANCE_GRACE_SECONDS: u32 = DRAIN_SECONDS + 60;
-/// For each resource: the amount that the pod of a one-off task requests, and the most that a task other than an import
-/// needs.
+/// The resources of the pod of a one-off task, as (resource name, request, limit). The limit is enough for every task
+/// except an import.
 const TASK_RESOURCES: [(&str, &str, &str); 2] = [("cpu", "50m", "500m"), ("memory", "128Mi", "512Mi")];
 
 /// A pod spec under construction, with its single container.
@@ -46,8 +46,9 @@ impl Manifests<'_> {
         annotations
     }
 
-    /// Returns the task that verifies that the image can be pulled and run, and reports its formats. Without `--all`, a
-    /// server prints only the formats of release 0.3.0.
+    /// Returns a one-off pod that verifies that the server image can be pulled and run, and reports the image's data
+    /// formats. It runs `redoubt formats --all`, because without `--all` the server prints only the formats of release
+    /// 0.3.0.
     pub fn image_check_task(&self) -> Value {
         let script = "redoubt formats --all >/dev/termination-log";
         self.task_pod("image", self.base_pod(MemberKind::Instance, &["sh", "-c", script]))
@@ -278,8 +279,8 @@ impl Manifests<'_> {
         task
     }
 
-    /// Returns a task's resources. A ResourceQuota rejects a pod that lacks a limit that the quota counts, so a task
-    /// has a limit wherever the instances have one.
+    /// Returns the resource requests and limits of a one-off task's pod. The pod gets a limit for each resource that
+    /// the instances have a limit for. Otherwise a ResourceQuota that counts that limit would reject the pod.
     fn task_resources(&self, is_import: bool) -> Value {
         let mut resources = json!({});
         for (name, request, enough) in TASK_RESOURCES {

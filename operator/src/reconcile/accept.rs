@@ -78,8 +78,8 @@ impl ReconcilePass<'_> {
         self.save_record().await
     }
 
-    /// Sends the accepted configuration files to the cluster again if a reconcile pass was interrupted while sending
-    /// other ones. This also runs once initially, to learn which of the settings need a restart.
+    /// Sends the accepted configuration files to the cluster again if an interrupted reconcile pass may have sent
+    /// different files. This also runs once initially, to learn which of the settings need a restart.
     pub(super) async fn restore_configuration(&mut self) -> Result {
         if self.record.progress.is_published || self.view.report.is_none() {
             return Ok(());

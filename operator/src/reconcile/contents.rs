@@ -84,8 +84,8 @@ impl ReconcilePass<'_> {
     }
 
     /// Records the name of the snapshot or retention hold that keeps a clone's data in its source's archive. The name
-    /// is needed to release it after the last member is gone. A clone of an existing snapshot has neither, unless it
-    /// reads on demand, in which case it has a hold.
+    /// is needed to release that data after the clone's last member is gone. A clone made from an existing snapshot
+    /// normally has nothing to record. If such a clone reads its pages on demand, it has a retention hold.
     pub(super) async fn record_origin_snapshot(&mut self) -> Result {
         let spec = &self.record.spec;
         let has_one = spec.is_clone()
@@ -99,8 +99,8 @@ impl ReconcilePass<'_> {
         Ok(())
     }
 
-    /// Detaches a clone from its source. The copying continues after the command times out, so the command only serves
-    /// to detect when it is done.
+    /// Detaches a clone from its source, by copying the pages that they share. The copying continues in the server
+    /// after `redoubt ctl detach` times out. So later runs of the command only detect when the copying is done.
     pub(super) async fn detach_clone(&mut self, writer: &str) -> Result {
         if self.record.origin.is_none()
             || !self.record.spec.restore_source().is_some_and(|origin| origin.detach)
@@ -135,8 +135,9 @@ impl ReconcilePass<'_> {
         Ok(())
     }
 
-    /// Runs a pending major version upgrade. In the writer's pod, the command runs its checks before it stops anything.
-    /// An interrupted upgrade leaves no writer until the command is run again, in any instance's pod.
+    /// Runs a pending major version upgrade. When the upgrade command runs in the writer's pod, it does its checks
+    /// before it stops anything. An interrupted upgrade leaves the cluster without a writer until the command is run
+    /// again, which can be done in any instance's pod.
     pub(super) async fn upgrade_postgres(&self) -> Result {
         let Some(version) = self.record.pending_upgrade() else { return Ok(()) };
         let (words, note) =

@@ -1,6 +1,6 @@
-//! Clones that span several machines. The parent's archive retains the clone's point in time: with a retention hold and
-//! a published origin for an on-demand clone, and with a snapshot otherwise. Each instance builds its own `origin` from
-//! that before it starts.
+//! Clones that span several machines. Each instance builds its own `origin` (the data shared with the parent) from the
+//! parent's archive before it starts. That archive retains the clone's point in time with a snapshot or, for an
+//! on-demand clone, with a retention hold and a published origin.
 
 use super::{CloneState, ORIGIN_DIR};
 use crate::backup::branch::{self, SourceState};

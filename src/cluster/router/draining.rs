@@ -2,8 +2,8 @@
 //! between transactions.
 //!
 //! Only an instance can tell when a session is between transactions. The other routers learn by gossip which router is
-//! draining. A `Drain` message marks only the existing connections, and is repeated for those that were in transit, so
-//! nothing has to be undone when the machine returns.
+//! draining. A `Drain` message marks only the connections that already exist, so nothing has to be undone when the
+//! machine returns. The message is repeated to cover connections that were in transit.
 
 use super::{Router, RouterHandle};
 use crate::cluster::link::RouterMessage;

@@ -36,8 +36,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a failed call is returned to the router to be retried.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// How many consecutive intervals may pass without gossip from a machine before the connections through it are closed.
-/// Counting intervals instead of measuring time means that a stall of this process closes no connections.
+/// How many consecutive [`LIVENESS_INTERVAL`]s may pass without gossip from a machine before the connections through
+/// that machine are closed. Intervals are counted instead of measuring time, so that a stall of this process closes no
+/// connections.
 const MAX_SILENT_INTERVALS: u32 = 7;
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -50,8 +51,8 @@ const REJECTION_RESPONSE: bool = false;
 
 type Connection = tokio_rustls::TlsStream<TcpStream>;
 
-/// The channel that signals a task to suspend its proxying before the router restarts, and gives the time allowed for
-/// that. Every task that may own a client's socket holds one.
+/// The channel that tells a task to suspend its proxying before the router restarts. It carries the time allowed for
+/// suspending. Every task that may own a client's socket holds a receiver.
 type SuspendSignal = watch::Receiver<Option<Duration>>;
 
 /// A proxied socket that was suspended for this router's restart. It comes with the address of the router that holds

@@ -104,8 +104,8 @@ impl Router {
         }
     }
 
-    /// Notifies a new writer of each reader that it expects but that has left the cluster. Otherwise the writer would
-    /// wait until its timeout for a reader that exited before it got a replication stream.
+    /// Notifies a new writer of each expected reader that has left the cluster. A reader may exit before it gets a
+    /// replication stream, and the writer would otherwise wait for it until a timeout.
     fn release_missing_readers(&mut self) {
         let Some(writer) =
             self.election.appointment().writer_run_id.filter(|run| self.connections.contains_key(run))
@@ -156,8 +156,8 @@ impl Router {
         Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
     }
 
-    /// Queues a role change, to begin once the metadata store is confirmed to accept writes. If it does not, no
-    /// instance could be appointed to replace the one that steps down.
+    /// Queues a role change, to begin once the metadata store is confirmed to accept writes. Without a writable store,
+    /// no instance could be appointed to replace the one that steps down.
     pub(super) fn request_change(&mut self, asker: u64, change: RequestedRoleChange) {
         self.pending_role_change_count += 1;
         let _panic_was_reported = self.store_jobs.send(StoreJob::CheckWritable(asker, change));

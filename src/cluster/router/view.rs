@@ -111,8 +111,8 @@ impl Router {
         self.peer_gossip.values().filter(move |(_, heard_ms)| *heard_ms >= oldest_ms).map(|(said, _)| said)
     }
 
-    /// Returns all known instances, except deposed writers and evicted readers whose routers have not learned of that
-    /// yet.
+    /// Returns all known instances. Deposed writers and evicted readers are left out, even if their own routers still
+    /// report them.
     pub(super) fn instances(&self) -> impl Iterator<Item = InstanceView> {
         let all = self
             .local_instances()

@@ -40,7 +40,8 @@ const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// delivers nothing within the timeout, the promotion proceeds with the log already received.
 const BASE_FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for the last fetch before a promotion is extended by this multiple of the archive's recent response
-/// time. A poll in progress must finish first, and fetching objects takes longer than listing them.
+/// time. The multiple allows for a poll in progress, which must finish first, and for fetches being slower than
+/// listings.
 const FINAL_FETCH_RESPONSE_FACTOR: u32 = 4;
 /// The upper limit of the timeout for the last fetch before a promotion. It is needed because a hung mount or a frozen
 /// process may have inflated the archive's measured response time.
@@ -74,8 +75,8 @@ pub(super) struct ArchiveFollower {
     directory: PathBuf,
     /// The mode of the volume that a promotion will create.
     mode: Mode,
-    /// The LSN as of which an interrupted promotion has written pages to the cluster's storage nodes. The next attempt
-    /// must use the same LSN, because the nodes reject pages as of any other.
+    /// If an interrupted promotion has written pages to the cluster's storage nodes, the LSN of those pages. The next
+    /// attempt must use the same LSN, because the nodes reject pages as of any other LSN.
     interrupted_promotion_lsn: Option<Lsn>,
     state: Mutex<FollowerState>,
     changed: Condvar,

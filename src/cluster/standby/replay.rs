@@ -1,4 +1,5 @@
-//! A standby's engine: a reader engine on top of the origin. The log is applied to it between transactions.
+//! A standby's engine: a reader engine on top of the origin, the standby's base data from the primary's archive. The
+//! log is applied between transactions.
 
 use super::follower::{ArchiveFollower, StopReason};
 use crate::backup::restore;

@@ -1,5 +1,5 @@
-//! TLS settings are shared, but certificates are not. An instance keeps its current TLS settings until it could start
-//! with the cluster's.
+//! TLS settings are shared across the cluster, but certificate files are not. An instance keeps its current TLS
+//! settings until the certificates named by the cluster's settings load on that instance.
 
 use super::files::{MAIN_FILE, setting_key};
 use super::record::{Replica, SyncAction};

@@ -1,8 +1,8 @@
 //! The `file_cache` directory, which survives a restart of the instance.
 //!
-//! A saved index is valid for the writer that directly succeeds the one that saved it on the same volume, and for a
-//! reader of the same lineage. That instance drops the pages that the log has changed since the index was saved. If
-//! there is any doubt, the cache starts empty.
+//! A saved index of the cache can be used in two cases: by the next writer of the same volume after the writer that
+//! saved it, and by a reader with the same lineage (log history). The instance then drops the pages that the log has
+//! changed since the index was saved. If there is any doubt, the cache starts empty.
 
 use super::saved_index::SavedIndex;
 use super::{CacheContext, ChangedPages, WriterCacheInfo};
@@ -244,8 +244,9 @@ impl IndexSaver {
         .write(&self.folder)?)
     }
 
-    /// Updates whether the cache files count as too large for the kernel's page cache. They count as too large once
-    /// they exceed half of its capacity, which other processes also use, and stay so until they shrink to a quarter.
+    /// Updates whether the cache files count as too large for the kernel's page cache, which other processes also use.
+    /// They count as too large once they exceed half of the page cache's capacity, and until they shrink to a quarter
+    /// of it.
     fn update_exceeds_memory(&mut self, pool_pages: usize) {
         let bytes: u64 = self.files.iter().flat_map(File::metadata).map(|file| file.blocks() * 512).sum();
         let part = if self.exceeds_memory { 4 } else { 2 };

@@ -38,13 +38,14 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const HANG_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stopping writer waits for the archiver when clients may be waiting for the next writer.
 const SHORT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long archiving may keep failing before a request that waits for a running base backup gets the error.
+/// How long archiving may keep failing while a request waits for a running base backup. After this time, the request
+/// fails with the archiving error.
 const BASE_BACKUP_RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long write throttling stays in effect after the last response from the object store. A hung store therefore does
 /// not throttle writes forever.
 const THROTTLE_LEASE_DURATION: Duration = Duration::from_secs(10);
-/// The number of consecutive write conflicts in the archive folder that are retried immediately. A writer that has been
-/// replaced can cause a few.
+/// How many write conflicts in a row the archiver retries immediately. A former writer that still writes to the archive
+/// folder can cause a few conflicts.
 const MAX_CONFLICT_RETRIES: u32 = 4;
 
 /// The reason why the writer is stopping.
@@ -56,7 +57,7 @@ pub enum StopReason {
     Resign,
     /// The cluster is pausing. The next writer starts when a client connects.
     Pause,
-    /// The whole cluster is stopping. The last object is marked so that standbys can see that the log is complete.
+    /// The whole cluster is stopping. The last log object is marked so that standbys can see that the log is complete.
     ClusterShutdown,
 }
 
@@ -85,7 +86,8 @@ pub trait ArchiverHost: Send + 'static {
     fn cluster_identity(&self) -> ClusterLocation;
 }
 
-/// A request to the archiver. The response is a restorable LSN at or above the VDL at the time of the request.
+/// A request to the archiver. The response is an LSN that the archive can be restored to. That LSN is at or above the
+/// VDL at the time of the request.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub enum ArchiveRequest {
     /// Archive the log up to the current VDL, and do nothing else.
@@ -112,10 +114,11 @@ impl ArchiveRequest {
 /// The archiver's progress and error counters.
 #[derive(Clone, Debug, Default)]
 pub struct ArchiverProgress {
-    /// The earliest point of the newest range that can be restored, or `None` until that range's base backup has
-    /// finished.
+    /// The start of the newest range of time that can be restored. `None` until the base backup that begins the range
+    /// has finished.
     pub restorable_from: Option<PointInTime>,
-    /// The end of the archived log, and the last time at which that was also the end of the durable log.
+    /// The LSN at which the archived log ends, and the last time at which the volume's durable log ended at the same
+    /// LSN.
     pub archived_up_to: PointInTime,
     /// The total size of the archive's objects.
     pub archive_bytes: u64,
@@ -250,9 +253,9 @@ impl Archiver {
         false
     }
 
-    /// Stops the archiver at the end of a command-line operation. If no other writer will start, no client is waiting
-    /// and nothing else would archive the remaining log, so this waits for a slow object store without a timeout. A
-    /// store that is already failing gets only the normal timeout of `stop`.
+    /// Stops the archiver at the end of a command-line operation. If no other writer will start, this waits for a slow
+    /// object store without a timeout: no client is waiting, and nothing else would archive the remaining log. A store
+    /// that is already failing gets only the normal timeout of `stop`.
     pub fn stop_after_command(&self, stop: StopReason) -> bool {
         if stop != StopReason::ClusterShutdown || self.status().error.is_some() {
             return self.stop(stop);
@@ -344,8 +347,8 @@ impl Worker {
         }
     }
 
-    /// Returns the current time and VDL as a stamp. Any pending stamps that mark a clock jump must be archived before
-    /// this one.
+    /// Returns the current time and VDL as a stamp. If the clock has jumped, the stamps that mark the jump must be
+    /// archived before the returned stamp.
     fn read_clock(&self) -> ClockStamp {
         // Read the clock first, so that every commit acknowledged before that time is at or below this VDL.
         let (time, monotonic) = (Time::now(), self.started_at.elapsed());

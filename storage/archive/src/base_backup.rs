@@ -75,7 +75,7 @@ impl PageSet {
 
 /// A base backup in progress.
 pub(crate) struct RunningBackup {
-    /// The backup's name, without its final end LSN and time. The parts below `name.part` are finished.
+    /// The backup's name, without its final end LSN and time. `name.part` is the number of page ranges copied so far.
     pub(crate) name: ObjectName,
     /// The number of pages to copy. Pages added during the backup are fully covered by the log.
     page_count: u64,
@@ -89,8 +89,8 @@ impl RunningBackup {
         Self { name, page_count, changed_pages: None, scanned_lsn: name.after }
     }
 
-    /// Starts an incremental backup from the changed-page set of the newest base backup. Returns `None` if that set is
-    /// not available.
+    /// Starts an incremental backup. It begins with the set of pages that had changed by the newest base backup.
+    /// Returns `None` if that set is not available.
     pub(crate) fn incremental(
         name: ObjectName,
         page_count: u64,
@@ -119,8 +119,8 @@ impl RunningBackup {
         self.scanned_lsn >= self.name.after
     }
 
-    /// Scans more of the log for changed pages. Returns whether the backup should stay incremental: false after a gap,
-    /// or when a third of the pages have changed. Freed pages count as changed, so that a large dropped table
+    /// Scans more of the log for changed pages. Returns whether the backup should stay incremental: false if the log
+    /// has a gap, or if a third of the pages have changed. Freed pages count as changed, so that a large dropped table
     /// eventually leaves the archive.
     pub(crate) fn scan_for_changed_pages(&mut self, store: &Store, catalog: &Catalog) -> Result<bool> {
         let (from, changed) = (self.scanned_lsn, self.changed_pages.get_or_insert_default());

@@ -98,7 +98,7 @@ impl Catalog {
         self.extend(other.objects);
     }
 
-    /// Removes and returns the objects that a merge has replaced or left unfinished.
+    /// Removes from the catalog, and returns, the objects that a merge of log objects has replaced or left unfinished.
     pub(crate) fn remove_merged(&mut self) -> Vec<ObjectName> {
         let replaced_by = |merged: &ObjectName| {
             let (merged, first) =
@@ -151,8 +151,8 @@ impl Catalog {
         Some(RestoreWindow { from: base.end_point(), to: ends.reduce(later)? })
     }
 
-    /// Returns the name of an interrupted base backup, if there is one, and the end of the log that has been archived
-    /// since it started. The name's `part` is the number of finished parts.
+    /// Returns the name of an interrupted base backup, if there is one, and the end of the log archived since the
+    /// backup started. The name's `part` field is the number of page ranges that were already copied.
     pub(crate) fn unfinished_base_backup(&self) -> Option<(ObjectName, PointInTime)> {
         let first = self.names_of_kind(ObjectKind::Images).next_back()?.image_object_name(0);
         let end = self.contiguous_log_objects(first.after).last()?.end_point();

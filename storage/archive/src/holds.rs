@@ -12,11 +12,12 @@ use crate::point_in_time::Time;
 use crate::restore::Archive;
 use crate::store::Store;
 
-/// How long a retention hold lasts if the creation of its clone never finishes and confirms it. A hold can be confirmed
-/// only during the first half of this time, which tolerates hours of clock skew.
+/// How long an unconfirmed retention hold lasts. A hold keeps archived objects for a clone, and is confirmed when the
+/// clone has been created. Confirmation is allowed only in the first half of this time, so hours of clock skew are
+/// harmless.
 const UNCONFIRMED_HOLD_TTL: Duration = Duration::from_secs(86_400);
 
-/// A clone's marker in an archive that keeps the objects that the clone reads from expiring.
+/// A marker that a clone puts in an archive. While the marker exists, the objects that the clone reads do not expire.
 pub struct RetentionHold {
     /// When the hold was created. This also identifies it.
     pub created_at: Time,

@@ -12,7 +12,8 @@ use crate::point_in_time::{PointInTime, Time};
 use crate::replay::records_above_lsn;
 use crate::store::Store;
 
-/// How many objects of one level are merged into one object of the next level.
+/// How many log objects are merged into one. The inputs have the same level (number of earlier merges), and the result
+/// has the next level.
 const FAN_IN: usize = 64;
 /// The minimum number of objects in a merge. Fewer than `FAN_IN` are merged when the next object cannot be included,
 /// for example because it is large.
@@ -25,8 +26,8 @@ const LARGE_OBJECT_BYTES: u64 = 512 << 10;
 /// The target size of a merged object. No more objects are added to a merge once its records reach this size.
 const TARGET_MERGED_BYTES: usize = 16 << 20;
 
-/// Returns the next consecutive log objects to merge, and the merge level of the result. The first object is not empty,
-/// and each starts at or before the end of the previous one.
+/// Returns the next consecutive log objects to merge, and the result's level (how many times its records will have been
+/// merged). The first object is not empty, and each starts at or before the end of the previous one.
 pub(crate) fn next_objects_to_merge(
     catalog: &Catalog,
     unreadable: &BTreeSet<ObjectName>,
@@ -60,7 +61,8 @@ pub(crate) fn next_objects_to_merge(
     })
 }
 
-/// Returns the end LSN of the last old object that will never be merged. No merge crosses that LSN.
+/// Returns the end LSN of the last log object that is too large, or has been merged too often, to be merged again. The
+/// newest `UNMERGED_TAIL_OBJECTS` objects are not considered. No merge crosses the returned LSN.
 pub(crate) fn fully_merged_end_lsn(catalog: &Catalog) -> Option<Lsn> {
     let is_settled = |log: &&ObjectName| {
         log.merge_level() >= MERGE_LEVELS || catalog.object_bytes(log) >= LARGE_OBJECT_BYTES
@@ -77,11 +79,12 @@ pub(crate) fn fully_merged_end_lsn(catalog: &Catalog) -> Option<Lsn> {
 pub(crate) struct MergedObject {
     pub(crate) name: ObjectName,
     pub(crate) records: Vec<u8>,
-    /// The end LSN and time of each source object: the content of the companion [`ObjectKind::MergedTimes`] object.
+    /// The end LSN and time of each log object that went into the merge. They are stored in a separate
+    /// [`ObjectKind::MergedTimes`] object.
     pub(crate) source_end_points: Vec<(u64, i64)>,
 }
 
-/// Merges a run of log objects, or a prefix of the run if it is too large.
+/// Merges the consecutive log objects in `run`. If they are too large together, merges only the first ones.
 pub(crate) fn merge(store: &Store, run: &[ObjectName], level: u64) -> Result<MergedObject> {
     let (after, mut records, mut source_end_points) = (run[0].after, Vec::new(), Vec::new());
     let mut name = ObjectName { upto: after, ..run[0] };

@@ -32,7 +32,8 @@ pub struct ArchivedPrimaryState {
 }
 
 impl ArchivedPrimaryState {
-    /// Whether the primary's heartbeat is overdue. If so, it may be committing without being able to reach its archive.
+    /// Whether the primary's heartbeat is overdue. If so, the primary may be committing transactions that it cannot
+    /// archive.
     pub fn is_heartbeat_overdue(&self, now: Time) -> bool {
         self.expects_heartbeats
             && now.duration_since(self.complete_up_to_time) > HEARTBEAT_INTERVAL + Duration::from_secs(5)
@@ -130,9 +131,9 @@ impl LogMirror {
         self.received_end.lock().last_object
     }
 
-    /// Returns the LSN up to which the standby may apply the log. This is the end of the last received object or, if
-    /// that lies within a backtrack, the LSN before the backtrack. The rest of the backtrack may never arrive, and
-    /// applied log cannot be undone.
+    /// Returns the LSN up to which the standby may apply the log: normally the end of the last received object. If only
+    /// part of a backtrack has been received, returns the LSN before the backtrack. The rest of the backtrack may never
+    /// arrive, and applied log cannot be undone.
     pub fn replayable_end(&self) -> Lsn {
         let end = *self.received_end.lock();
         end.lsn_before_backtrack.unwrap_or(end.last_object.upto)
@@ -143,9 +144,9 @@ impl LogMirror {
         self.received_end.lock().lsn_before_backtrack.is_some()
     }
 
-    /// Copies new log objects from the archive, and calls `received` after each. While a new writer is taking over the
-    /// archive folder, it may still invalidate the latest objects. In that state objects are copied only if
-    /// `is_last_call` is set, as for a promotion.
+    /// Copies new log objects from the archive, and calls `received` after each. A new writer that is taking over the
+    /// archive folder may still invalidate the latest objects. During such a takeover, objects are copied only if
+    /// `is_last_call` is set, as it is when the standby is promoted.
     ///
     /// # Errors
     /// When an object store fails, an object is damaged, the archived log continues only after a gap, or the primary

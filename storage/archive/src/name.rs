@@ -12,10 +12,12 @@ use crate::point_in_time::{PointInTime, Time};
 /// The type of an archived object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObjectKind {
-    /// The manifest of a base backup whose pages were read between `after` and `upto`, into `part` objects.
+    /// The manifest of a base backup. In its name, `after` and `upto` are the LSNs between which the pages were read,
+    /// and `part` is the number of objects that they were read into.
     #[default]
     BaseBackup,
-    /// Page images of the base backup whose name has the same `after`, `epoch` and `serial`.
+    /// Page images of a base backup. This object's name has the same `after`, `epoch` and `serial` fields as the
+    /// backup's.
     Images,
     /// An object that stores the name of a restore point at `upto`.
     RestorePoint,
@@ -25,20 +27,22 @@ pub enum ObjectKind {
     Gap,
     /// The configuration files as they were at `upto`.
     ConfigFiles,
-    /// The log records up to `upto` for the pages of one page range, `part`. Stored in an origin (a point-in-time image
-    /// of a volume).
+    /// The log records of one page range, in an origin (a point-in-time image of a volume). In the object's name,
+    /// `part` identifies the range, and `upto` is the LSN that the records reach.
     Changes,
-    /// The list of objects that make up each page range of an origin (a point-in-time image of a volume) as of `upto`.
+    /// The index of an origin (a point-in-time image of a volume). It lists the objects of each page range, as of the
+    /// LSN `upto` in its name.
     Index,
     /// The end LSNs and times of the objects that were merged into the log object with the same name.
     MergedTimes,
-    /// A retention hold: an empty object that shows that a clone still reads from a base backup and from the sorted log
-    /// after it (its head). The backup's name matches the hold's except for `time`.
+    /// A retention hold: an empty object that shows that a clone still reads a base backup and the backup's head (the
+    /// later log, sorted by page). The hold's name matches the backup's except for `time`.
     Hold,
     /// The location of the clone that owns the retention hold with the same name. Written once the clone has been
     /// created.
     CloneLocation,
-    /// A saved listing: the names and sizes of the log objects that start below `after`.
+    /// A saved listing: the names and sizes of the log objects that start below the LSN `after` in the listing's own
+    /// name.
     Listing,
 }
 
@@ -74,7 +78,7 @@ pub struct ObjectName {
     pub upto: Lsn,
     /// The epoch of the writer that wrote the object.
     pub epoch: VolumeEpoch,
-    /// The number of the writer's attempt to write an object, so that no name is used twice.
+    /// Counts the writer's attempts to write objects, so that no name is used twice.
     pub serial: u64,
     /// A part number, part count or flag, depending on `kind`. See [`ObjectKind::BaseBackup`] and
     /// [`ObjectName::is_last_before_shutdown`].
@@ -85,8 +89,8 @@ pub struct ObjectName {
     pub parent: Option<FullBackupId>,
 }
 
-/// Identifies the image objects of a full base backup. They are kept after its manifest has been deleted, for as long
-/// as an incremental backup needs them.
+/// Identifies the image objects of a full base backup. The images are kept for as long as an incremental backup needs
+/// them, even after the full backup's manifest has been deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FullBackupId {
     after: Lsn,
@@ -160,8 +164,8 @@ impl ObjectName {
         })
     }
 
-    /// Returns the ID of this backup if it is full, or otherwise of its parent. The next incremental backup would have
-    /// that backup as its parent.
+    /// Returns this backup's ID if it is a full backup, and otherwise its parent's ID. The next incremental backup
+    /// would be based on the backup with the returned ID.
     pub(crate) fn full_backup_id(&self) -> FullBackupId {
         let Self { after, epoch, serial, part, time, .. } = self.full_backup();
         FullBackupId { after, epoch, serial, part_count: part, time }

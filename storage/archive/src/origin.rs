@@ -33,7 +33,8 @@ use published::PublishedOrigin;
 pub use source::HoldRef;
 use source::OriginSource;
 
-/// The amount of log records that an origin buffers in memory before it saves them, grouped by page range.
+/// How many bytes of log records an origin (a point-in-time image of a volume) buffers in memory before it saves them,
+/// grouped by page range.
 const MAX_UNSAVED_BYTES: usize = 64 << 20;
 /// The maximum number of seconds by which a commit's time can plausibly precede the time of its log object. A record
 /// with an older time is assumed not to be a commit, which avoids loading its page just to check.
@@ -43,12 +44,13 @@ const MAX_COMMIT_AGE_S: u64 = 365 * 86_400;
 /// one at a time may advance or save it.
 pub struct Origin {
     pub(crate) store: Store,
-    /// The archive from which the origin reads the objects that are not in `store`.
+    /// The archive from which this point-in-time image reads the objects that are not in `store`.
     source: Option<OriginSource>,
     state: Mutex<OriginState>,
 }
 
-/// The content of an [`ObjectKind::Index`] object: the list of objects that make up an origin.
+/// The content of an [`ObjectKind::Index`] object: the list of objects that make up an origin (a point-in-time image of
+/// a volume).
 #[derive(Clone, Serialize, Deserialize)]
 struct OriginIndex {
     manifest: Manifest,
@@ -59,14 +61,15 @@ struct OriginIndex {
     /// The time of the last commit, or of the last time mark (a record that dates changes made without a commit).
     #[serde(default)]
     last_change_us: Option<i64>,
-    /// The objects of each page range: its image objects, if any, followed by its change objects in log order.
+    /// The objects of each page range: those with its page images, if any, followed by those with its log records, in
+    /// log order.
     parts: BTreeMap<u64, Vec<ObjectName>>,
     /// The retention hold that keeps the archive's objects from expiring until this clone has fetched them all.
     #[serde(default)]
     held: Option<HoldRef>,
-    /// Set instead of `held` if the origin was published in the archive for several machines to read. The retention
-    /// hold in `held` is released as soon as one directory has fetched all objects, when other machines may still need
-    /// them.
+    /// Set instead of `held` if this point-in-time image is stored in the archive for several machines to read. `held`
+    /// would not do: its retention hold is released once one machine has fetched all objects, although other machines
+    /// may still need them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     published: Option<PublishedOrigin>,
 }
@@ -128,10 +131,10 @@ struct OriginState {
 }
 
 impl Origin {
-    /// Creates an origin, a point-in-time image of the archived volume, in a new directory. It is independent of the
-    /// archive unless the plan was made with [`RestorePlan::with_on_demand`]; in that case an older base backup is used
-    /// if the best one is missing an object. Call [`Origin::abandon`] before removing the directory, even after an
-    /// error.
+    /// Creates an origin, a point-in-time image of the archived volume, in a new directory. The origin is independent
+    /// of the archive, unless the plan was made with [`RestorePlan::with_on_demand`]. An on-demand origin uses an older
+    /// base backup if the best one is missing an object. Call [`Origin::abandon`] before removing the directory, even
+    /// after an error.
     ///
     /// # Errors
     /// When an object store fails, or the log is damaged. Images are checked when they are read.
@@ -240,7 +243,7 @@ impl Origin {
         Ok(())
     }
 
-    /// Opens an origin in its last saved state.
+    /// Opens an origin (a point-in-time image of a volume) in its last saved state.
     ///
     /// # Errors
     /// When the directory has no origin, or its index is damaged.
@@ -270,7 +273,7 @@ impl Origin {
         self.state.lock().index.last_commit_us.map(Time)
     }
 
-    /// Reads a page of the origin.
+    /// Reads a page of this point-in-time image.
     ///
     /// # Errors
     /// When an object that covers the page is damaged, or the temporary file fails.
@@ -324,8 +327,8 @@ impl Origin {
         })
     }
 
-    /// Applies whole mini-transactions, and returns `Break` at the plan's target. Up to the end of the base backup, a
-    /// page may be newer than a record for it.
+    /// Applies whole mini-transactions, and returns `Break` at the plan's target. The base backup copied pages while
+    /// they were changing, so a page may already be newer than a record written during the backup.
     fn apply_log(
         &self,
         name: &ObjectName,

@@ -117,8 +117,8 @@ impl OwnerObject {
         Ok(())
     }
 
-    /// Removes from a catalog the log and gap objects that a replaced writer wrote after it was fenced off, and returns
-    /// them. Other kinds of object stay, because they refer only to log that their writer had confirmed as archived.
+    /// Removes from a catalog, and returns, the log objects and gap markers that a former writer wrote after it was
+    /// fenced off. That writer's other objects stay, because they refer only to log that it had confirmed as archived.
     pub(crate) fn remove_fenced_objects(&self, catalog: &mut Catalog) -> Vec<ObjectName> {
         let log = catalog.names_of_kind(ObjectKind::Log).chain(catalog.names_of_kind(ObjectKind::Gap));
         let void: Vec<_> =

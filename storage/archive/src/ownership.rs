@@ -20,8 +20,8 @@ use crate::restore::CommitTimeFn;
 use crate::store::{Store, VOLUME_PREFIX};
 
 pub(crate) const CLAIM_METADATA_KEY: &str = "archive";
-/// How many log objects are searched for a commit that also exists in the volume, which proves that the archive belongs
-/// to this volume's history.
+/// How many archived log objects are searched for a commit that also exists in the volume. Such a commit proves that
+/// the archive belongs to this volume's history.
 const LINEAGE_SEARCH_OBJECTS: usize = 64;
 
 /// The metadata store's record of which archive folder the cluster uses. Format 3 wrote only the first two fields.
@@ -178,8 +178,8 @@ impl OwnedFolder {
         Ok(())
     }
 
-    /// Applies `change` to the folder's `owner` object. Also clears any record that the cluster has moved to another
-    /// folder: this writer is still running here, so the cluster that moved was a copy.
+    /// Applies `change` to the folder's `owner` object. If that object says that the cluster has moved to another
+    /// folder, clears the statement. This writer is still running here, so only a copy of the cluster can have moved.
     pub(crate) fn update_owner(&self, change: impl FnOnce(&mut OwnerObject)) -> Result<()> {
         let mut owner = self.confirm_ownership()?;
         owner.record.folder_switch_reason.take_if(|departure| *departure == FolderSwitchReason::ClusterMoved);
@@ -215,8 +215,8 @@ pub fn has_object(folder: &Location, name: &ObjectName) -> Result<bool> {
     Store::open_if_exists(folder.clone())?.map_or(Ok(false), |store| store.has_object(name))
 }
 
-/// Records in an archive folder that the writer of this epoch archives elsewhere or not at all, so that standbys that
-/// read the folder can detect it.
+/// Records in an archive folder that the writer of `epoch` no longer archives there. Standbys that read the folder can
+/// then detect that it has been abandoned.
 ///
 /// # Errors
 /// When the object store fails.

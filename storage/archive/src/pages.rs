@@ -58,8 +58,8 @@ impl ScratchPages {
         Ok(())
     }
 
-    /// Writes the changed pages to the file. Each stays in memory until its write succeeds; otherwise a full disk would
-    /// cause its older version to be read.
+    /// Writes the changed pages to the file. Each page stays in memory until its write succeeds. Otherwise, after a
+    /// write failed on a full disk, a read would return the page's older version.
     fn write_dirty_pages(&mut self) -> Result<()> {
         let mut changed: Vec<_> = self.dirty_pages.keys().copied().collect();
         changed.sort_unstable();

@@ -21,9 +21,9 @@ pub(crate) const MISSING_CONFIG_FILES_MESSAGE: &str = "the archived configuratio
 /// A progress callback, called with the amount of work done and the total.
 pub type ProgressCallback<'a> = &'a mut dyn FnMut(u64, u64);
 
-/// A function, supplied by the engine, that extracts a possible commit time from a log record. The record is a commit
-/// only if its page has the returned kind. A time in a record of page 0, whatever the kind, dates a change made without
-/// a commit.
+/// A function, supplied by the engine, that extracts a possible commit time from a log record. It returns a page kind
+/// with the time, and the record is a commit only if its page is of that kind. For a record of page 0, the kind is
+/// ignored, and the time dates a change made without a commit.
 pub type CommitTimeFn = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 
 /// Where a restore stops.
@@ -100,8 +100,8 @@ impl RestorePlan {
 pub enum CatalogSource {
     /// List all objects in the store.
     Store,
-    /// Take the names of older objects from the manifests and the saved listing, and list only the newer ones. A lost
-    /// object is then noticed only when it is read.
+    /// Take the names of older objects from the base backups' manifests and from a list saved in the archive. Ask the
+    /// store to list only the newer ones. A lost object is then noticed only when it is read.
     SavedListing,
 }
 
@@ -155,8 +155,7 @@ impl Archive {
         self.owner.record.owner.map(|owner| owner.epoch)
     }
 
-    /// Returns the LSN in the writer's last heartbeat if the archived log now ends before it, which means that log was
-    /// lost.
+    /// Detects lost log. If the archived log ends before the LSN in the writer's last heartbeat, returns that LSN.
     pub fn lost_log_end(&self) -> Option<Lsn> {
         Some(Lsn::new(self.owner.heartbeat.lsn)).filter(|end| *end > self.catalog.end_lsn())
     }

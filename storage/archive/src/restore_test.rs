@@ -35,7 +35,8 @@ pub struct RestoreTest<'a> {
     pub archiver: &'a Archiver,
     /// The volume's folder in the archive.
     pub folder: &'a Location,
-    /// An empty directory for the log since the last base backup, and for the pages that change meanwhile.
+    /// An empty directory in which to store the log since the last base backup, and the pages that change during the
+    /// test.
     pub scratch_directory: &'a Path,
     /// Returns the number of pages that a volume has used, given its page 0.
     pub pages_in_use: fn(&Page) -> u64,
@@ -131,7 +132,8 @@ impl RestoreTest<'_> {
 }
 
 impl PagesChangedSinceTarget {
-    /// Applies the log after `last` to each page, up to the version read from the volume, and compares the two.
+    /// Checks the pages that have changed during the test. Applies the log after `last` to each archived page, until it
+    /// reaches the version that was read from the volume. Then compares the two versions.
     fn compare(mut self, archive: &Archive, mut last: Lsn) -> Result<()> {
         for name in archive.catalog.contiguous_log_objects(last) {
             if name.upto == last || self.expected_versions.is_empty() {

@@ -31,9 +31,9 @@ pub struct ArchiveLimits {
 }
 
 impl ArchiveLimits {
-    /// Whether the log since the last base backup is large or old enough for a new backup. The size threshold is at
-    /// least the size of the last full backup, so that a small archive size limit does not cause pages to be copied
-    /// faster than they change.
+    /// Whether the log since the last base backup is large or old enough for a new backup. The size threshold is never
+    /// below the size of the last full backup. Otherwise, with a small archive size limit, backups would copy pages
+    /// faster than the pages change.
     pub(crate) fn is_base_backup_due(&self, catalog: &Catalog, now: ClockStamp) -> bool {
         let Some(base) = catalog.names_of_kind(ObjectKind::BaseBackup).next_back() else { return true };
         let log_bytes = log_bytes_since(catalog, base);
@@ -59,7 +59,7 @@ impl ArchiveLimits {
     }
 
     /// Returns the objects that may be deleted next: the manifest of the oldest base backup, followed by the log that
-    /// only this backup needs. The last two backups are never deleted because of size, or the restore window would
+    /// only this backup needs. The size limit never deletes the last two backups. Otherwise the restore window would
     /// shrink to nothing after each backup.
     pub(crate) fn expired_objects(&self, catalog: &Catalog, now: ClockStamp) -> Vec<ObjectName> {
         let bases: Vec<_> = catalog.names_of_kind(ObjectKind::BaseBackup).collect();
@@ -92,8 +92,8 @@ impl ArchiveLimits {
     }
 }
 
-/// Returns the image objects needed neither by a finished base backup nor by any of `others`, which are the running
-/// backup and the retention holds.
+/// Returns the page image objects that nothing needs any more. An image is needed if it belongs to a finished base
+/// backup, or to one of `others`: the running backup and the clones' retention holds.
 pub(crate) fn orphaned_images(catalog: &Catalog, others: &[ObjectName]) -> Vec<ObjectName> {
     let bases = catalog.names_of_kind(ObjectKind::BaseBackup).chain(others);
     let needed: Vec<_> =

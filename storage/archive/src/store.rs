@@ -73,8 +73,8 @@ pub(crate) struct Store {
     prefix: ObjectPath,
     backend: Backend,
     pub(crate) location: Location,
-    /// The merged log object that was read most recently. It is cached because each request for one of the objects that
-    /// it replaced is served from it.
+    /// The merged log object that was read most recently. It is cached because it replaced many small log objects, and
+    /// a read of any of those is served from it.
     merged_cache: Arc<Mutex<Option<DecodedObject>>>,
     /// Master keys to use instead of the process's keys.
     keys: Option<Arc<MasterKeys>>,
@@ -231,8 +231,9 @@ impl Store {
         ])
     }
 
-    /// Builds a writer's catalog of all objects except the log. Images are taken from the manifests and only newer ones
-    /// are listed, so older orphaned images are not included.
+    /// Builds a writer's catalog of all objects except the log. The names of page images come from the base backups'
+    /// manifests, and the store lists only newer images. Older images that no manifest names are therefore not
+    /// included.
     pub(crate) fn list_by_manifests(&self) -> Result<Catalog> {
         let mut catalog = self.list_kinds(&[
             ObjectKind::BaseBackup,
@@ -535,8 +536,8 @@ fn staging_directory(root: &Path) -> io::Result<PathBuf> {
     chown_to_folder_owner(root, &root.join(STAGING_FOLDER)).map(|()| root.join(STAGING_FOLDER))
 }
 
-/// When running as root, gives `path` the same owner as `folder`. A copy of a cluster that root starts writes to the
-/// original cluster's archive folder, and must not lock out the original's user.
+/// When running as root, gives `path` the same owner as `folder`. If root starts a copy of a cluster, the copy writes
+/// to the original cluster's archive folder. Its files must not lock out the user who runs the original.
 fn chown_to_folder_owner(folder: &Path, path: &Path) -> io::Result<()> {
     let folder = folder.metadata()?;
     if rustix::process::geteuid().is_root() && folder.uid() != path.symlink_metadata()?.uid() {

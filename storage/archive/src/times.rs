@@ -13,8 +13,8 @@ use crate::name::{ObjectKind, ObjectName};
 use crate::point_in_time::{PgLsn, Time};
 use crate::restore::{Archive, CommitTimeFn, RestoreTarget};
 
-/// The most by which a commit's timestamp can be later than that of the log object that contains it, if the clock has
-/// not jumped.
+/// A commit's timestamp is at most this much later than the timestamp of the log object that contains the commit,
+/// unless the clock has jumped.
 const MAX_COMMIT_TIME_LEAD: Duration = Duration::from_secs(1);
 /// Limits how much downtime counts towards a base backup's age: one period without a running writer counts as at most
 /// the retention time divided by this.
@@ -100,15 +100,16 @@ impl Catalog {
     }
 }
 
-/// Returns the timestamp of a mini-transaction that is a time mark: a single record of page 0 that dates the following
-/// changes that have no commit record.
+/// If a mini-transaction is a time mark, returns its timestamp. A time mark is a single record of page 0. It gives the
+/// time of the changes after it that have no commit record.
 pub(crate) fn time_mark_timestamp(mtr: &[RecordRef<'_>], commit_time: CommitTimeFn) -> Option<Time> {
     let [record] = mtr else { return None };
     (record.page_id() == PageId::new(0)).then(|| commit_time(record))?.map(|(_, time)| time)
 }
 
-/// Returns the updated time of the last commit after a mini-transaction in the object `log`. Commit times may be out of
-/// order, so the latest time wins, unless the clock has been set back since.
+/// Returns the time of the last commit, given its previous value and the commit time, if any, of the next
+/// mini-transaction in `log`. Commit times may be out of order, so the later time wins. The previous value is discarded
+/// if the clock has been set back since.
 pub(crate) fn updated_last_commit_time(
     before: Option<Time>,
     committed: Option<Time>,

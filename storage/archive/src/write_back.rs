@@ -109,9 +109,9 @@ impl Backtrack {
         })
     }
 
-    /// Rewinds the archived volume in place by writing the old images. There must be no other writes to it. The first
-    /// step sets page 0 to `meanwhile`, and the last sets it to `afterwards`. Returns the number of other pages that
-    /// had changed.
+    /// Rewinds the archived volume in place by writing the old page images. There must be no other writes to the
+    /// volume. Page 0 is set to the image `meanwhile` first, and to the image `afterwards` last. Returns the number of
+    /// other pages that had changed.
     ///
     /// The volume is unusable in between, so this waits and retries while a disk is full or the store is unreachable.
     ///
@@ -207,7 +207,7 @@ impl Archive {
 }
 
 impl Origin {
-    /// Writes the origin's first `page_count` pages to a volume, with the same requirements as
+    /// Writes the first `page_count` pages of this point-in-time image to a volume, with the same requirements as
     /// [`RestoredVolume::write_to_volume`].
     ///
     /// # Errors
@@ -221,8 +221,9 @@ impl Origin {
         fill_volume(volume, page_count, |id| self.read_page(id), progress)
     }
 
-    /// Initialises an empty volume as a clone of this origin. The volume's LSNs must start above the origin's. It gets
-    /// a copy of page 0, so that it is not mistaken for an empty volume, and protection groups for `page_count` pages.
+    /// Initialises an empty volume as a clone of this point-in-time image. The volume's LSNs must start above the
+    /// image's. The volume gets protection groups for `page_count` pages. It also gets a copy of page 0, so that it is
+    /// not mistaken for an empty volume.
     ///
     /// # Errors
     /// When the volume fails, or the page cannot be read.

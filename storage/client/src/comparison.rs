@@ -71,8 +71,8 @@ pub struct Comparison {
     pub pages: Vec<ComparedPage>,
     /// The nodes whose copy of some or all pages is missing from `pages`.
     pub skipped_nodes: BTreeMap<NodeId, NotComparedReason>,
-    /// The page number at which the next comparison should start. It skips the pages after `pages` that no responding
-    /// node stores.
+    /// The page number at which the next comparison should start. It is past the compared pages, and also past any
+    /// following pages that none of the responding nodes stores.
     pub next_page: u64,
 }
 

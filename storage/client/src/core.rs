@@ -50,8 +50,8 @@ pub(crate) struct VolumeCore {
     pub(crate) budget_pool: BudgetPool,
     /// Signalled when capacity may have become available for another mini-transaction.
     pub(crate) capacity_freed: Condvar,
-    /// The LSN that VDL and the read floor must reach before they are announced to the nodes that are waiting for them.
-    /// It is `u64::MAX` if no node is waiting.
+    /// The LSN that nodes are waiting for in order to free space. Once both VDL and the read floor have reached this
+    /// LSN, the writer sends them to the nodes. The value is `u64::MAX` if no node is waiting.
     lsn_to_announce: AtomicU64,
     /// The read floor requested by the engine. It is sent to the nodes with the next batch.
     read_floor: AtomicU64,
@@ -114,7 +114,8 @@ pub(crate) struct WriteState {
     pub(crate) redo_bytes: u64,
     /// The part of `redo_bytes` that was appended since the last send.
     buffered_bytes: u64,
-    /// The highest LSN for which a node's request to announce VDL and the read floor has been served.
+    /// The highest LSN for which the writer has served a node's announcement request. Such a request asks the writer to
+    /// send VDL and the read floor once both have reached that LSN.
     announced_lsn: u64,
     /// Segments that cannot serve requests, each with the reason.
     pub(crate) failed_segments: BTreeMap<Address, RejectReason>,

@@ -3,9 +3,9 @@
 //! In that state no more records are appended, so that statements can still fail cleanly. If one node is full while a
 //! quorum still works, appends are delayed by at most one flush.
 //!
-//! When work that frees space is blocked, the writer requests that the nodes use their reserved disk space, and all
-//! other work waits until the reserve is closed again. The reserve must first absorb the records already in flight, so
-//! their volume is kept small while a disk is nearly full.
+//! Each node keeps some disk space in reserve. When work that frees space is blocked, the writer asks the nodes to use
+//! that reserve. All other work then waits until the nodes stop using it. The records already in flight go into the
+//! reserve first, so the writer keeps few bytes in flight while a disk is nearly full.
 
 use std::cell::Cell;
 use std::marker::PhantomData;

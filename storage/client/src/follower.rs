@@ -164,8 +164,8 @@ impl LogFollower {
         lsn <= writer.vdl() && !writer.history().is_truncated(lsn)
     }
 
-    /// Whether a node's disk is full or nearly full. While the read floor is pinned, pages discarded above it free no
-    /// disk space.
+    /// Whether a node's disk is full or nearly full. A follower that pins the read floor can make this worse: a page
+    /// that is discarded at an LSN above the floor frees no disk space.
     pub fn is_disk_low(&self) -> bool {
         self.core.write_state.lock().disk_full.is_low_on_space()
     }

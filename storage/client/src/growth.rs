@@ -18,8 +18,8 @@ use crate::metadata::{MetadataStore, VOLUME_KEY, ValueWithRevision, VolumeRecord
 use crate::placement::Placement;
 use crate::transport::Transport;
 
-/// The number of protection groups handled at a time: when reading memberships in one request, and when adding groups
-/// based on one copy of the writer's layout.
+/// The number of protection groups handled at a time. One metadata request reads the memberships of this many groups. A
+/// growing volume adds this many groups before it takes a fresh copy of the writer's layout.
 const GROUP_BATCH_SIZE: usize = 512;
 
 /// The next ID for a request to create segments.

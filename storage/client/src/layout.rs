@@ -21,8 +21,8 @@ use crate::volume::Volume;
 /// How long a layout survey (a query of which segments each node stores) waits for the remaining nodes once it has a
 /// tentative result.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A layout survey (a query of which segments each node stores) is repeated if it took longer than this, because the
-/// metadata store may have changed and been restored in the meantime.
+/// The time limit for a layout survey (a query of which segments each node stores). A survey that took longer is
+/// repeated, because the metadata store may have changed and been restored in the meantime.
 const SURVEY_REPEAT_THRESHOLD: Duration = Duration::from_secs(2);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -138,7 +138,8 @@ impl LogTail {
         self.chunks.get(first).map_or(0, |chunk| (self.appended_bytes - chunk.offset_bytes) as usize)
     }
 
-    /// Extends a range with the records of one chunk, up to `upto`. Returns whether any were added.
+    /// Extends a range of records with those of one in-memory chunk, up to the LSN `upto`. Returns whether any were
+    /// added.
     pub(crate) fn extend_range(&self, stretch: &mut RecordRange, upto: Lsn) -> bool {
         let at = self.chunks.partition_point(|chunk| chunk.last_lsn() <= stretch.last_lsn);
         let Some(chunk) = self.chunks.get(at) else { return false };

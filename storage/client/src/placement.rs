@@ -10,9 +10,9 @@ use crate::error::{MetadataError, VolumeError};
 use crate::growth::{find_group, read_groups, update_volume_record};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 
-/// The metadata key that lists the drained nodes that are still in one of the writer's quorums, as two bytes per node.
-/// A new membership is stored before it takes effect, so the stored memberships alone would show such a node as unused
-/// too early.
+/// The metadata key that lists the nodes which were drained but are still in one of the writer's quorums. Each node
+/// takes two bytes. The list is needed because a new membership is stored before it takes effect. The stored
+/// memberships alone would therefore show such a node as unused too early.
 const LEAVING_NODES_KEY: &str = "leaving";
 
 /// The number of segments on each node, and the nodes that may receive new ones.

@@ -44,7 +44,8 @@ impl FilteredScan {
         self.filtered_pages.load(Ordering::Relaxed)
     }
 
-    /// The number of filtered pages whose rows the nodes have aggregated.
+    /// The number of pages, among those read through a row filter, for which the nodes returned aggregates instead of
+    /// rows.
     pub fn aggregated_pages(&self) -> u64 {
         self.aggregated_pages.load(Ordering::Relaxed)
     }

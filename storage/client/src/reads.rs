@@ -374,8 +374,8 @@ pub(crate) trait PageSource {
 }
 
 impl PageSource for VolumeCore {
-    /// Whether a rejection is transient. For a writer that includes a mismatched history or membership, because the
-    /// writer itself brings its segments up to date.
+    /// Whether a segment's rejection of a read is transient. For a writer, a mismatched truncation history or
+    /// membership also counts as transient, because the writer itself brings its segments up to date.
     fn is_transient(reason: RejectReason) -> bool {
         use RejectReason::{Behind, NeedHistory, NeedMembership, StaleMembership};
         matches!(reason, Behind { .. } | NeedHistory { .. } | NeedMembership { .. } | StaleMembership { .. })

@@ -38,8 +38,8 @@ pub struct VolumeParameters {
     pub segment_pages: u64,
     /// The maximum number of LSNs that a writer may allocate beyond the durable end of the log.
     pub lsn_allocation_limit: u64,
-    /// The last LSN of the volume whose pages this one will be filled with, or zero for an empty volume. If it is not
-    /// zero, the new volume's LSNs start far above it.
+    /// For a clone or a restore, the last LSN of the source volume that supplies the new volume's pages. The new
+    /// volume's LSNs start far above this LSN. It is zero for a volume that starts empty.
     pub base_lsn: Lsn,
     /// The nodes on which every protection group has a segment, and their zones.
     pub nodes: Vec<(NodeId, Zone)>,
@@ -210,8 +210,8 @@ impl MessageReceiver {
         }
     }
 
-    /// Passes the currently unreachable nodes to `core`. Call this after `core` is attached to this receiver, because
-    /// only later changes are reported to it directly.
+    /// Passes the list of currently unreachable nodes to `core`. Call this after attaching `core` to this receiver.
+    /// From then on `core` is told of each change, but not of the nodes that were already unreachable.
     fn sync_unreachable_nodes(&self, core: &VolumeCore) {
         self.shared.unreachable_nodes.lock().iter().for_each(|node| core.set_reachable(*node, false));
     }

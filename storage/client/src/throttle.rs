@@ -50,15 +50,15 @@ impl SessionWrites {
 /// How a log follower slows down writers when it lags.
 #[derive(Clone, Copy, Debug)]
 pub enum Backpressure {
-    /// Writers are slowed according to how much of the follower's memory limit is in use. The value is the minimum
+    /// Writers are slowed according to how much of the log follower's memory limit is in use. The value is the minimum
     /// write rate, in bytes per second for all sessions together.
     ArchiveLag(NonZeroU64),
     /// Writers are slowed according to a lag that the follower measures itself.
     MeasuredLag(Pressure),
 }
 
-/// A guard that exempts this thread from throttle waits. Use it while holding a mutex that other sessions need. The
-/// wait happens later instead.
+/// A guard that exempts this thread from waiting for the write throttle. Use it while holding a mutex that other
+/// sessions need. The thread waits later instead, after the guard is dropped.
 #[derive(Debug)]
 pub struct DeferredThrottle(PhantomData<*const ()>);
 

@@ -49,7 +49,8 @@ pub trait Transport: Send + Sync {
 /// Selects the messages that a transport collects with [`crate::MessageReceiver::drain_outgoing`].
 #[derive(Clone, Copy)]
 pub struct DrainOptions<'a> {
-    /// Whether the transport currently accepts messages for a node's segment of a group.
+    /// A callback that returns whether the transport can currently take messages for the given node and protection
+    /// group.
     pub accepts_messages: &'a dyn Fn(NodeId, PgId) -> bool,
     /// The pacing mode, which determines how many batches are sent and to which segments.
     pub pace: SendPacing,

@@ -210,9 +210,9 @@ impl Volume {
     }
 
     /// Appends one mini-transaction. Its records get consecutive LSNs, and the last is a consistency point. Calls
-    /// `stamp` with each record's index and LSN, in order and before any of them can be durable. It is called with the
-    /// pages latched, so it waits only for other appenders and cannot fail. The records are sent when a caller waits
-    /// for them to be durable, or when enough are buffered.
+    /// `stamp` with each record's index and LSN, in order and before any of them can be durable. The caller has the
+    /// pages latched, so this method waits only for other appenders and cannot fail. The records are sent when a caller
+    /// waits for them to be durable, or when enough are buffered.
     ///
     /// # Panics
     /// Panics if there are no records, more than were reserved, or one for a page that `reserve_pages` has not covered.

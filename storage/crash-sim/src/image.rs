@@ -113,7 +113,7 @@ impl SimulatedFile {
         });
     }
 
-    /// Marks all data clean without storing it, as the kernel does when write-back fails.
+    /// Marks all unflushed data as clean without making it durable, as the kernel does when write-back fails.
     pub(super) fn lose_unflushed(&mut self) {
         self.unflushed_versions.clear();
         // The length is in the file system's journal, and not lost with the data.

@@ -132,8 +132,9 @@ impl KeyId {
         encrypted.first_chunk().copied().map(Self)
     }
 
-    /// Derives a key's ID from a fixed label. Message keys are derived in the same way from a salt, but the label is
-    /// shorter than any salt, so the ID never reveals part of a message key.
+    /// Computes a key's ID by deriving a value from the key and a fixed label. A message's key is derived in the same
+    /// way, with a salt in place of the label. The label is shorter than any salt, so the ID never reveals part of a
+    /// message's key.
     fn from_key(key: &Cipher) -> Self {
         Self::from_ciphertext(key.derive(b"key id").as_ref()).expect("SHA-256 is longer than an id")
     }

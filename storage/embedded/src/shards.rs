@@ -1,9 +1,9 @@
 //! Runs the shards of a storage on executor threads. Each shard has its own log and page stores, and the threads share
-//! only page work.
+//! only the work on pages.
 //!
 //! The first shard's files are in the storage's root, and the others' in `shard-1/` and so on. Starting with more
-//! executors than shards adds shards. With fewer executors, an executor runs several shards, and new groups go to its
-//! first one.
+//! executors than shards adds shards. With fewer executors than shards, an executor runs several shards, and only the
+//! first of those gets new protection groups.
 
 use std::io;
 use std::path::PathBuf;
@@ -51,7 +51,7 @@ pub struct Shards {
     threads: Vec<JoinHandle<Result<(), ShardError>>>,
     /// The sender whose drop ends the thread that ticks the shards.
     clock_stop_sender: Option<mpsc::Sender<()>>,
-    /// The senders whose drop ends the helper threads, which only work on pages.
+    /// One sender for each helper thread, which works on pages but runs no shard. Dropping a sender ends its thread.
     helper_stop_senders: Vec<oneshot::Sender<()>>,
 }
 

@@ -22,8 +22,8 @@ pub struct IoBuf {
     pool: Option<IoBufPool>,
 }
 
-/// The maximum number of pooled buffers. Only those between `MIN_POOLED_BYTES` and `MAX_POOLED_BYTES` count: larger
-/// buffers are rare, and smaller ones would not fit the next request.
+/// The maximum number of pooled buffers. Only buffers with a size between `MIN_POOLED_BYTES` and `MAX_POOLED_BYTES`
+/// count. Larger buffers are rare, and smaller ones would be too small for the next request.
 const MAX_POOLED_BUFFERS: usize = 4;
 const MIN_POOLED_BYTES: usize = 64 << 10;
 const MAX_POOLED_BYTES: usize = 512 << 10;

@@ -137,8 +137,8 @@ impl DiskStorage {
         Ok(Self { portable, backend, bulk_reader })
     }
 
-    /// Describes, for the server log, the backend that serves bulk reads for peers that are catching up, and why if it
-    /// is not tokio-uring.
+    /// Returns a description, for the server log, of the I/O backend that serves bulk reads for peers that are catching
+    /// up. If that backend is not tokio-uring, the description gives the reason.
     pub fn describe_bulk_reader(&self) -> String {
         self.bulk_reader.to_string()
     }

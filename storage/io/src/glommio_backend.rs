@@ -27,10 +27,10 @@ pub(crate) use watch::GlommioWatch;
 const IO_MEMORY_BYTES: usize = 512 << 10;
 /// The number of in-flight operations that a ring can hold. A shard has one write and a few page reads.
 const RING_DEPTH: usize = 64;
-/// The executor's preemption interval, chosen so that the timer never fires. If it fires after the reactor has made the
-/// task ready but before the task runs, glommio 0.9 runs no task, loses track of the ready one, and sleeps
-/// (`LocalExecutor::run` and `run_task_queues`). The wake-up, whatever its source, is then lost until another event
-/// occurs. With only one task, preemption is not needed.
+/// The executor's preemption interval, chosen so that the timer never fires. With only one task, preemption is not
+/// needed, and in glommio 0.9 it can lose a wake-up. That happens if the timer fires after the task becomes ready but
+/// before it runs. glommio then forgets the ready task, and sleeps until another event occurs (`LocalExecutor::run` and
+/// `run_task_queues`).
 const PREEMPTION_INTERVAL: Duration = Duration::from_secs(1 << 30);
 
 thread_local! {

@@ -1,11 +1,11 @@
-//! Inline polling: a thread that wakes a sleeping event loop only to wait for it can poll the loop's future itself. The
-//! thread is then said to be lent to the loop.
+//! Inline polling. A thread that would wake a sleeping event loop and then wait for the result can instead poll the
+//! loop's future itself. The thread is then said to be lent to the loop.
 //!
 //! A single commit is then written, flushed and acknowledged on its session's thread. The future is not `Send`, because
-//! its parts share `Rc`s and `Cell`s. They are still used by only one thread at a time: meanwhile the loop's own thread
-//! is between two operations on a mutex, and touches only its io_uring, which the lent thread does not use. The future
-//! must not leave shared state in a thread-local. This crate has two such thread-locals: the current ring, which is
-//! restored after polling, and watched sockets, which disable lending.
+//! its parts share `Rc`s and `Cell`s, but only one thread uses them at a time. A mutex orders the handover. Until it
+//! gets the future back, the loop's own thread touches only its io_uring, which the lent thread does not use. The
+//! future must not leave shared state in a thread-local. This crate has two such thread-locals: the current ring, which
+//! is restored after polling, and watched sockets, which disable lending.
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
@@ -63,8 +63,8 @@ pub(crate) fn is_thread_lent() -> bool {
     matches!(LENDING_PHASE.get(), LendingPhase::Lent { .. })
 }
 
-/// Takes the permission for the one write that a thread may perform while it polls another thread's future. Returns
-/// false if the thread is not doing that, or has already written.
+/// A thread that polls another thread's future may perform one write. This uses up that permission. Returns false if
+/// this thread is not polling another thread's future, or has already written.
 pub(crate) fn take_write_permit() -> bool {
     is_thread_lent()
         && LENDING_PHASE.replace(LendingPhase::Lent { may_write: false })

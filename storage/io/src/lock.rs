@@ -17,8 +17,8 @@ use std::sync::Once;
 use std::time::Duration;
 
 const LOCK_FILE_NAME: &str = ".lock";
-/// Each lock name maps to a byte range of this size in the directory. A holder locks the byte at the offset of its
-/// process ID, which Linux keeps below this number.
+/// Each lock name maps to a range of this many bytes in the directory, for byte-range locking. A process locks the byte
+/// whose offset in the range is its process ID. Linux keeps process IDs below this number.
 const LOCK_RANGE_BYTES: i64 = 1 << 22;
 /// The byte-range lock on the directory cannot be waited for, so it is polled at this interval.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -111,8 +111,8 @@ fn open_lock_file(directory: &Path, name: &str) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create(true).truncate(false).open(directory.join(name))
 }
 
-/// Locks this process's byte in the range for `name`, until `directory` is closed. Returns the process ID of another
-/// holder, if there is one.
+/// Takes a byte-range lock on `directory`, which lasts until `directory` is closed. The locked byte is determined by
+/// `name` and this process's ID. If another process holds a lock for `name`, returns its ID.
 fn lock_range(directory: &File, name: &str) -> Option<u32> {
     let range = |kind: libc::c_int, l_start, l_len| libc::flock {
         l_type: kind as libc::c_short,

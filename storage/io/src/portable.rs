@@ -227,8 +227,8 @@ fn create_atomically(path: &Path, fill: impl FnOnce(&File, &Path) -> io::Result<
     sync_parent(path)
 }
 
-/// Removes temporary files left by a crash, and flushes all directories. The previous process may have created some
-/// without flushing them, and the durability of files inside must not depend on an unflushed entry.
+/// Removes temporary files left by a crash, and flushes all directories. The previous process may have created a
+/// directory without flushing it. Files in such a directory could be lost even after they are flushed.
 fn clean_up_after_crash(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;

@@ -27,7 +27,7 @@ impl DiskReserve {
         statvfs(&self.0).is_ok_and(|space| is_free_space_below(&space, LOW_SPACE_BYTES))
     }
 
-    /// Whether part of the reserved disk space is in use although its use has not been allowed.
+    /// Whether files occupy part of the reserved disk space, at a time when they are not allowed to grow into it.
     pub fn is_used_while_locked(&self) -> bool {
         !is_reserve_unlocked()
             && statvfs(&self.0).is_ok_and(|space| is_free_space_below(&space, reserve_bytes(&space)))

@@ -114,8 +114,8 @@ impl Ring {
         CURRENT_RING.with_borrow(Clone::clone)
     }
 
-    /// Runs `poll` with this as the thread's current ring. Used when a thread polls another thread's future, so that
-    /// the files that the future opens belong to its own ring. `poll` must not panic.
+    /// Runs `poll` with this io_uring as the thread's current ring. Used when a thread polls another thread's future:
+    /// files that the future opens must belong to the ring of the future's own thread. `poll` must not panic.
     pub(crate) fn with_current<T>(&self, poll: impl FnOnce() -> T) -> T {
         let outer = CURRENT_RING.replace(Some(self.clone()));
         let polled = poll();

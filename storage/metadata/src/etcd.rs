@@ -246,9 +246,9 @@ impl Etcd {
         answer["kvs"].get(0).map(parse_entry).transpose()
     }
 
-    /// Checks whether an earlier attempt of this write was applied, after a retry has got a conflict. Returns that
-    /// attempt's revision if so. The attempt is identified by the random ID in `receipt`. The value cannot identify it,
-    /// because two processes may write the same value.
+    /// Checks whether an earlier attempt of this write was applied, after a retry has failed with a conflict. Returns
+    /// that attempt's revision if so. The attempt is identified by the random ID that it wrote to [`WRITE_ID_KEY`]. The
+    /// written value cannot identify it, because two processes may write the same value.
     fn find_earlier_attempt(&self, key: &str, expected: u64, receipt: &[u8]) -> Result<u64, MetadataError> {
         let mut at = 0;
         for _ in 0..MAX_VERSIONS_TO_SEARCH {

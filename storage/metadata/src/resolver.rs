@@ -1,5 +1,5 @@
-//! Host name resolution. ureq's own resolver starts a thread for every request and panics if Linux refuses, which
-//! happens while the process replaces itself during an upgrade.
+//! Host name resolution, in place of ureq's own resolver. That one starts a thread for every request, and panics if the
+//! thread cannot be started. Linux refuses new threads while the process replaces itself during an upgrade.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::mpsc;

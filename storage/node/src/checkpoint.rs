@@ -1,8 +1,8 @@
-//! A checkpoint of the states of all segments of a shard, stored in a control file. A new log generation then needs to
-//! start with only the states that differ from it.
+//! A checkpoint of the states of all segments of a shard, stored in a control file. Each new log chunk then has to
+//! repeat only the states that differ from the checkpoint.
 //!
-//! A checkpoint is durable before a generation refers to it. A later checkpoint works equally well, because it contains
-//! only state that was already in the log.
+//! A checkpoint is durable before a chunk refers to it. A chunk can also be read with a later checkpoint than the one
+//! it refers to, because a checkpoint contains only state that was already in the log.
 
 use std::io;
 

@@ -29,14 +29,15 @@ const MAX_IDLE_RECORD_BYTES: u64 = 64 << 10;
 const TICKS_UNTIL_IDLE: u32 = 20;
 /// The shard is not idle if this many pages are read between two periodic ticks.
 const BUSY_PAGES_PER_TICK: u64 = 500;
-/// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, a second apart.
-/// That indicates an engine working on pages that are all in memory.
+/// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, which are a
+/// second apart. Such CPU use means that the engine is busy with pages that are all in memory.
 const BUSY_CPU_TIME: Duration = Duration::from_millis(100);
 
 /// A writer's pending batches, which the shard pulls when it is ready to write them.
 pub trait BatchSource: Send + Sync {
-    /// Appends the pending messages, with up to about `max_bytes` of records, counting every copy. If `max_bytes` is
-    /// zero, appends only messages without records. Returns whether more is pending. Called on the shard's thread.
+    /// Appends the writer's pending messages, with up to about `max_bytes` of records. A record counts once for each
+    /// copy of it. If `max_bytes` is zero, appends only messages without records. Returns whether more is pending.
+    /// Called on the shard's thread.
     fn fetch_batches(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool;
 
     /// Returns the lowest read point that the writer or its readers may still use.
@@ -120,7 +121,7 @@ pub struct ShardCounters {
     pub reads_served: u64,
     /// Bytes in read responses, after row filters and before compression.
     pub bytes_served: u64,
-    /// Records applied to images to produce requested pages, either here or by the reader.
+    /// The number of log records applied to page images to serve reads, whether this node or the reader applied them.
     pub records_applied: u64,
     /// Index entries read to find the records requested by peers and by recovery.
     pub index_entries_read: u64,
@@ -429,10 +430,10 @@ impl ShardHandle {
         cargo.iter().for_each(|cargo| cargo.request_positions(lsn));
     }
 
-    /// Does the shard's once-a-second work; called by `tick`. It lets the shard retry work that failed for lack of
-    /// space, and updates idle detection. `other_cpu_time` is the CPU time used so far by the rest of the process. It
-    /// is needed because an engine whose pages are all in memory sends no reads or writes, yet background work must not
-    /// slow it down.
+    /// Does the shard's once-a-second work; called by `tick`. Lets the shard retry work that failed for lack of space,
+    /// and updates idle detection. `other_cpu_time` is the CPU time used so far by the rest of the process. It reveals
+    /// a busy engine that sends no reads or writes because its pages are all in memory. Background work must not slow
+    /// such an engine down.
     pub fn periodic_tick(&self, other_cpu_time: Duration) {
         let counters = self.counters();
         let mut inbox = self.inbox();
@@ -466,8 +467,8 @@ impl ShardHandle {
     }
 
     /// Waits for state-changing messages and adds them to `changes`. Returns false once the shard is closed. Fetches at
-    /// most about `max_bytes` of records, and none if that is zero. A batch becomes known as durable only through the
-    /// VDL in a later batch, so smaller batches let that happen sooner.
+    /// most about `max_bytes` of records, and none if that is zero. The shard learns that a batch is durable only from
+    /// the VDL in a later batch, so it learns this sooner if batches are small.
     pub(crate) fn poll_write_messages(
         &self,
         context: &Context<'_>,

@@ -16,8 +16,8 @@ use futures_util::task::AtomicWaker;
 use crate::pages::store::MAX_CONCURRENT_READS;
 use crate::signal::yield_now;
 
-/// How many jobs a thread runs before it yields to its log writes. A smaller backlog is not worth waking another thread
-/// for.
+/// How many page jobs a thread runs before it yields to its log writes. Also, a backlog of fewer jobs than this is not
+/// worth waking another thread for.
 const JOBS_PER_YIELD: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;

@@ -136,7 +136,8 @@ struct Node<S: Storage> {
     segments: RefCell<BTreeMap<SegmentId, SegmentCore>>,
     /// This node's segment for each protection group.
     segment_by_group: RefCell<BTreeMap<PgId, SegmentId>>,
-    /// The truncation histories, by volume epoch, that have already been written in the current log chunk.
+    /// The histories of log truncations by recovery that have already been written in the current log chunk, by volume
+    /// epoch.
     logged_histories: RefCell<BTreeMap<VolumeEpoch, Arc<TruncationHistory>>>,
     /// Whether the page store is damaged beyond use, so that all its pages must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
@@ -149,7 +150,8 @@ pub struct Shard<S: Storage> {
     storage: Rc<S>,
     log: Log<S>,
     nodes: Vec<Node<S>>,
-    /// A lookup hint: for the low byte of a segment ID, the index of the node on which such a segment was last found.
+    /// Speeds up finding the node that holds a segment. The array is indexed by the low byte of a segment ID. Each
+    /// element is the index of the node on which such a segment was last found.
     slot_hints: [Cell<u8>; 256],
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,

@@ -36,8 +36,8 @@ impl Signal {
     }
 }
 
-/// Stores a waker unless an equivalent one is already stored. That is common, because all of a shard's loops are polled
-/// whenever one of them is woken.
+/// Stores a waker unless an equivalent one is already stored. The waker is usually unchanged, because all of a shard's
+/// loops are polled whenever one of them is woken.
 #[inline]
 pub(crate) fn register_waker(stored: &mut Option<Waker>, waker: &Waker) {
     if !stored.as_ref().is_some_and(|stored| stored.will_wake(waker)) {

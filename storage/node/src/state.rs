@@ -29,7 +29,8 @@ const MAX_STATE_PART_BYTES: usize = 16 * 1024;
 pub struct SegmentState {
     /// The segment's identity, membership and epochs.
     pub control: ControlState,
-    /// The segment's LSN positions. Ignored in an item that was written because the control state changed.
+    /// The segment's LSN positions. When state is read back from the log, they are ignored in an entry that was written
+    /// only because the control state changed.
     pub restore_point: RestorePoint,
 }
 
@@ -41,18 +42,20 @@ pub struct NodeState {
     /// The ID of the node's page store, and the sequence number of its last commit known to be durable. A store found
     /// at an older commit is treated as unusable.
     pub store_id_and_sequence: (u64, u64),
-    /// The number of the checkpoint that holds the states of the segments that are not in `segments`, or zero.
+    /// The number of the checkpoint (a control file of segment states) that holds the segments not listed in
+    /// `segments`, or zero if there is none.
     pub checkpoint_number: u64,
     pub(crate) histories: BTreeMap<VolumeEpoch, Arc<TruncationHistory>>,
 }
 
-/// An error in decoding the items of an undamaged block, which means that another version wrote them.
+/// An error in decoding a node's state from a log block. The block's checksum was valid, so another software version
+/// must have written it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the state of a node cannot be read: {0}")]
 pub struct StateError(&'static str);
 
-/// The error for a segment item whose truncation history is missing. It is the only state error that a lost or torn
-/// block can cause.
+/// The error for a segment's logged state that refers to a truncation history which is not in the log. No other state
+/// decoding error can be caused by a lost or torn block.
 pub const MISSING_HISTORY_ERROR: StateError = StateError("a segment's history is missing");
 
 /// Appends a state item that holds a truncation history.
@@ -100,8 +103,8 @@ fn put_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
     out.extend_from_slice(item);
 }
 
-/// Encodes a node's state in parts of moderate size. A segment that is given without LSN positions is in the
-/// checkpoint, so only its truncation history is encoded.
+/// Encodes a node's state in parts of moderate size. The caller omits a segment's LSN positions if the segment's state
+/// is already in the checkpoint. For such a segment, only the truncation history is encoded.
 pub fn encode_state<'a>(
     store: (u64, u64),
     checkpoint: u64,

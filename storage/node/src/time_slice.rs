@@ -62,8 +62,8 @@ impl SliceMeasure {
     }
 }
 
-/// Yields if the current time slice is used up. It yields only once, rather than until there is time left, so that one
-/// read cannot starve another by using up every slice.
+/// Yields if the current time slice is used up. After one yield the task continues, even if the next slice is used up
+/// too. Otherwise one read could starve another by using up every slice.
 pub(crate) async fn yield_if_due() {
     if !take_step() {
         yield_now().await;

@@ -129,9 +129,9 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<ApplyOutcome, Ap
     Ok(ApplyOutcome::Applied)
 }
 
-/// Whether only the first operation of a record can fail, so that no backup copy of the page is needed. That is the
-/// case if `first` preserves every item's slot and length, and the other operations are patches that already fit, as in
-/// commits and most updates.
+/// Whether a record's operations after the first are certain to succeed, so that no backup copy of the page is needed.
+/// Two conditions must hold: `first` preserves every item's slot and length, and the other operations are byte patches
+/// that already fit the page. Commits and most updates meet both.
 fn can_only_first_op_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
     let Ok(space) = SpaceInfo::load(page) else { return false };
     matches!(first, Op::PatchBytes { .. } | Op::CopyItem { .. } | Op::InsertItem { shifts_slots: false, .. })
@@ -468,8 +468,8 @@ impl SpaceInfo {
         if self.garbage_bytes > self.special_start - self.free_end { Err(BAD_COUNTERS_ERROR) } else { Ok(()) }
     }
 
-    /// Ensures `needed_bytes` of contiguous free space, compacting only if necessary. The slot `without`, whose item
-    /// has been released, is left out of the compaction.
+    /// Ensures `needed_bytes` of contiguous free space, and compacts the page only if necessary. `without` may name a
+    /// slot whose item has already been freed. The compaction skips that slot.
     #[inline]
     fn ensure_free_space(
         &mut self,

@@ -20,7 +20,8 @@ pub use compare::Comparison;
 pub const MAX_TESTS: usize = 128;
 /// The maximum length of a test's operand.
 pub const MAX_OPERAND_BYTES: usize = 255;
-/// The entry in [`RowLayout::value_lengths`] for a tag that is followed by a varint with the value's length.
+/// The value in [`RowLayout::value_lengths`] that marks a field tag (type byte) as variable-length. In a row, such a
+/// tag is followed by a varint with the length of the field's value.
 pub const LENGTH_PREFIXED: u8 = 0xfe;
 /// The entry in [`RowLayout::value_lengths`] for a tag that no field uses.
 pub const UNUSED_TAG: u8 = 0xff;
@@ -142,8 +143,8 @@ impl RowFilter {
         is_done
     }
 
-    /// Builds a page from the output of [`RowFilter::run`], with each row in its slot and a single zero byte in the
-    /// slots between.
+    /// Builds a page from the output of [`RowFilter::run`]. Each row goes into its original slot. Each slot between
+    /// those rows gets a placeholder item of one zero byte.
     pub fn build_page(&self, id: PageId, mut rows: &[u8]) -> Option<Page> {
         let mut page = Page::never_written(id);
         let special = if rows.starts_with(&aggregate::AGGREGATED_MARKER) {

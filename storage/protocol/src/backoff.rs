@@ -41,8 +41,8 @@ impl Backoff {
         core::mem::replace(self, Self { interval_ticks, ..Self::default() }).ticks_since_first_send
     }
 
-    /// Caps the retry interval at `ticks`. Used for requests that may legitimately get no response, so that silence
-    /// does not indicate a slow link.
+    /// Caps the retry interval at `ticks`. This is for requests that may legitimately get no response. For those,
+    /// silence does not mean that the link is slow.
     pub fn cap_interval(&mut self, ticks: u32) {
         self.interval_ticks = self.interval_ticks.min(ticks);
     }

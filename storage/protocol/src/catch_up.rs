@@ -62,7 +62,8 @@ pub enum CatchUpEvent {
     RecordsReceived,
     /// A segment of the group has received pages.
     PagesReceived(PgId),
-    /// The background worker has finished a pass, during which some segments of the shard may have overtaken others.
+    /// The node's background worker has finished a pass over the shard. Some of the shard's segments may now be ahead
+    /// of others.
     BackgroundPassFinished,
     /// The pages of the segment's oldest `StageImages` request have been written to the staging area.
     PagesStaged(Address),
@@ -82,7 +83,8 @@ pub enum CatchUpEvent {
     PagesSent(TransferId),
     /// [`CatchUpAction::ServePages`] has finished, whether or not anything was sent.
     ServingEnded(TransferId),
-    /// Records are waiting for log space, which an outgoing page transfer may be preventing from being freed.
+    /// The log is full, and records are waiting for space. An outgoing page transfer may be what keeps old log space
+    /// from being freed, so such transfers are ended.
     OutOfSpace,
 }
 
@@ -105,8 +107,8 @@ pub enum CatchUpAction {
     DropReadAhead(TransferId),
     /// Poll this segment and process its outputs.
     PollSegment(SegmentId),
-    /// Try to trim (drop) the records of this group's tail segment, which cannot continue until it does. Trimming may
-    /// not be allowed yet.
+    /// Try to drop old records from this group's tail segment (a segment that stores only records). The segment cannot
+    /// continue until they are dropped, but dropping them may not be allowed yet.
     TryTrimmingTail(PgId),
     /// The gossip round with this number has begun. The driver sends its other periodic requests to peers along with
     /// it.
@@ -159,8 +161,9 @@ impl CatchUp {
 
     /// Handles an event at the given time of the driver's monotonic clock, and returns the actions to perform.
     ///
-    /// `GroupChanged`, `RecordsReceived`, `PagesReceived` and `PagesRequested` never use `local`, and neither do their
-    /// actions. The driver may report them while it has a segment borrowed.
+    /// `local` gives access to the shard's segments. The events `GroupChanged`, `RecordsReceived`, `PagesReceived` and
+    /// `PagesRequested` never use it, and neither do their actions. So the driver may report these events while it has
+    /// a segment borrowed.
     pub fn handle(
         &mut self,
         now_ms: u64,

@@ -30,8 +30,9 @@ pub struct ControlState {
     pub history: Arc<TruncationHistory>,
     /// The volume epoch of the writer that stored the truncation history on this segment.
     ///
-    /// When two histories are compared, this epoch takes precedence over their own epochs. The reason is that a
-    /// recovery may have to roll back a newer history, left by a recovery that never completed.
+    /// Two histories are compared first by this epoch, and only then by the epochs in the histories themselves. This
+    /// lets a recovery replace a newer history with an older one. That is needed if the newer history was left by a
+    /// recovery that never completed.
     pub history_writer_epoch: VolumeEpoch,
     /// The protection group's membership.
     pub membership: Arc<Membership>,

@@ -56,7 +56,7 @@ pub struct Candidate {
 pub struct Announcement {
     /// The newest choice of a writer that the router knows to be in the metadata store.
     pub appointment: Appointment,
-    /// Whether the appointed writer belongs to this router and has a valid lease.
+    /// Whether the appointed writer runs on this router's machine and has a valid lease.
     pub has_writer: bool,
     /// The highest volume epoch whose writer is known to have stopped serving clients, as have all earlier writers.
     pub fenced_epoch: u64,
@@ -95,7 +95,8 @@ enum InstanceRole {
 struct Instance {
     candidate: Candidate,
     role: InstanceRole,
-    /// The time of the instance's last heartbeat. For a deposed writer, this is the last one that renewed its lease.
+    /// The time of the instance's last heartbeat. For a deposed writer, it is the time of the last heartbeat that
+    /// renewed the writer's lease.
     last_heartbeat_ms: u64,
     /// The instance's volume epoch, once it has completed taking over as the writer.
     volume_epoch: u64,

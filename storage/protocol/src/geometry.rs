@@ -94,8 +94,9 @@ pub struct Member {
 impl Member {
     /// Whether a segment with this SCL has all records that were durable when it joined.
     ///
-    /// The join LSN may not be that of a record, if the group was empty or a recovery has truncated it. That case is
-    /// decided by `durable`: a VDL and the group's last record at or below it.
+    /// SCL may never reach the join LSN, because the group may have no record with that LSN: it was empty, or a
+    /// recovery has truncated the record. `durable` covers that case. It holds a VDL, and the group's last record at or
+    /// below that VDL.
     pub(crate) fn has_reached_join_lsn(
         &self,
         scl: Lsn,
@@ -286,8 +287,8 @@ impl Membership {
         Ok(next)
     }
 
-    /// Returns the membership after a repair. It has only the quorums `kept`, in which the segments listed in `swaps`
-    /// are replaced by new members.
+    /// Returns the membership after a repair. `kept` is the only pair of read and write quorums that the new membership
+    /// retains. Each entry of `swaps` names a segment in those quorums and the new member that replaces it.
     pub(crate) fn with_repair(
         &self,
         epoch: MembershipEpoch,
@@ -305,8 +306,8 @@ impl Membership {
         Ok(next)
     }
 
-    /// Checks that every read quorum intersects every set of segments that satisfies `write`. Members that are still
-    /// joining do not count for the read.
+    /// Checks that every read quorum intersects every set of segments that satisfies the quorum expression `write`.
+    /// Members that are still joining do not count toward a read quorum.
     fn check_reads_overlap(&self, write: &QuorumSet) -> Result<(), QuorumError> {
         let joining: Vec<SegmentId> =
             self.members.iter().map(|m| m.segment).filter(|s| !write.contains(*s)).collect();

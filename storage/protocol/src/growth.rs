@@ -248,8 +248,8 @@ impl AddGroupCore {
         };
     }
 
-    /// Handles the result of reading the group's key. The epoch is checked after this read, so that a deposed writer
-    /// cannot overwrite the next writer's value.
+    /// Handles the result of reading the new group's key from the metadata store. The volume epoch is checked after
+    /// this read, so that a deposed writer cannot overwrite a value that the next writer has stored.
     pub fn on_group_read(&mut self, stored: Option<&Membership>) {
         self.is_published = stored == self.membership.as_deref();
         self.step = AddGroupStep::ReadVolume;

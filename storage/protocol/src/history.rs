@@ -104,8 +104,9 @@ impl TruncationHistory {
         self.ranges.last().map_or(Lsn::ZERO, |r| r.end_lsn)
     }
 
-    /// Returns this history with one more range, as written by the recovery of `epoch`. If no record survived between
-    /// the new range and earlier ones, it absorbs them: they leave the list, but their LSNs stay truncated.
+    /// Returns this history with one more truncated range, as written by the recovery of `epoch`. The new range absorbs
+    /// earlier ranges if no record survived between them and it. Absorbed ranges leave the list, but their LSNs stay
+    /// truncated.
     ///
     /// # Errors
     /// Fails if the range does not extend the history. See `HistoryError`.

@@ -18,8 +18,8 @@ pub enum InjectedBug {
     EpochCheckedOnlyAtReceipt,
     /// A segment's promise to reject older epochs is lost when it restarts.
     EpochNotPersisted,
-    /// A segment takes its report when the seal request arrives, but starts rejecting older epochs only once the new
-    /// epoch is durable.
+    /// A segment builds its report for a recovery as soon as the seal request arrives. But it keeps accepting older
+    /// epochs until the new epoch is durable.
     ReportBeforeSeal,
     /// Recovery uses the lowest SCL that a group's segments report instead of the highest.
     RecoveryUsesLowestScl,
@@ -36,7 +36,8 @@ pub enum InjectedBug {
     PgclPassesJoinLsn,
     /// A segment commits a page transfer after its first message.
     TransferCommittedEarly,
-    /// When adding a group, the writer mistakes its own metadata write, whose response was lost, for another process's.
+    /// When adding a group, the writer loses the response to its own metadata write. It then mistakes the stored value
+    /// for another process's.
     LostResponseTreatedAsFailure,
     /// When adding a group, the writer does not check the volume epoch in the metadata store.
     DeposedWriterAddsGroup,
@@ -60,8 +61,8 @@ pub enum InjectedBug {
     NoSurveyAfterSealing,
     /// When adding a group, the writer does not confirm with group 0 that it has not been deposed.
     AddGroupSkipsEpochCheck,
-    /// When adding a group, the writer counts spare nodes in its quorum, although a later layout survey does not wait
-    /// for them.
+    /// When adding a group, the writer counts spare nodes toward the write quorum. A later recovery could miss the
+    /// group, because it does not wait for spare nodes when it asks which groups exist.
     AddGroupCountsSpareNodes,
     /// A membership change reuses segment IDs that are reserved for earlier epochs or for a group being added.
     RepairReusesSegmentIds,
@@ -123,7 +124,7 @@ pub enum InjectedBug {
     TimeoutTreatedAsPublished,
     /// A writer publishes and installs memberships after another has acquired a newer epoch.
     DeposedWriterPublishes,
-    /// A copied data directory takes over the original's archive folder.
+    /// A copy of a data directory takes over the archive folder (location in the object store) of the original.
     ArchiveTakenByCopy,
     /// A writer lists an archive folder only before it locks out the previous owner, and not again afterwards.
     ArchiveListedBeforeSeal,
@@ -132,8 +133,8 @@ pub enum InjectedBug {
     ArchiveSealIgnored,
     /// The new owner of an archive folder does not invalidate the objects that earlier owners upload late.
     ArchiveFenceOmitted,
-    /// A writer continues the archived log of an unknown owner merely because that log ends at an LSN that the volume
-    /// has.
+    /// A writer appends to an archived log that an unknown writer produced. Its only evidence that the log is its own
+    /// is that the log's last LSN also exists in the volume.
     ArchiveLsnTrusted,
     /// A writer starts a new archive folder without recording that in the old one.
     ArchiveSwitchNotRecorded,

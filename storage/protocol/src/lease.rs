@@ -63,7 +63,7 @@ impl Takeover {
     }
 }
 
-/// Tracks the latest time at which the nodes confirm that no other writer had opened the volume.
+/// Tracks the latest time at which, according to the nodes, no other writer had opened the volume.
 ///
 /// Recovery seals a write quorum of the first group. So if a read quorum responds to a request with this writer's
 /// epoch, no write quorum had been sealed when the request was sent.

@@ -96,8 +96,9 @@ impl RecordLinks {
         self.waiting_extents.len() < MAX_WAITING_EXTENTS
     }
 
-    /// Removes those new parts of a batch that would exceed the limit on waiting extents, and returns whether the batch
-    /// is accepted. The part that directly follows SCL is always accepted, because only it can close the gap.
+    /// Enforces the limit on extents (runs of records) that wait above a gap. `parts` holds the new parts of a batch,
+    /// and those that exceed the limit are removed. Returns whether the batch is accepted. The part that directly
+    /// follows SCL is always accepted, because only that part can close the gap.
     pub(crate) fn retain_within_capacity(&self, parts: &mut Vec<RecordBatch>) -> bool {
         parts.retain(|part| self.has_capacity() || part.summary().prev_pg_lsn() == self.scl);
         self.has_capacity() || !parts.is_empty()
@@ -133,8 +134,9 @@ impl RecordLinks {
         self.collect_new_part_in_range(batch, lower, Lsn::MAX, Lsn::MAX, parts)
     }
 
-    /// Collects the part of `batch` in `(lower, upto]`. It must follow `lower`, and end at or before `next_prev`, the
-    /// predecessor of the next stored record.
+    /// Adds the records of `batch` in `(lower, upto]` to `parts`. Fails if they conflict with the stored records. The
+    /// predecessor of the first one must be at or above `lower`. The last one must be at or below `next_prev`, which is
+    /// the predecessor of the next stored record.
     fn collect_new_part_in_range(
         &self,
         batch: &RecordBatch,
@@ -184,8 +186,8 @@ impl RecordLinks {
         true
     }
 
-    /// Drops the durable extents that wait for a gap to close, and returns whether there were any. They count in no
-    /// quorum, and are sent again after the missing records.
+    /// Drops the durable records that wait above a gap in the segment's log, and returns whether there were any. Such
+    /// records count in no quorum. They are sent to the segment again after the missing ones.
     pub(crate) fn drop_waiting_extents(&mut self) -> bool {
         let before = self.waiting_extents.len();
         self.waiting_extents.retain(|extent| !extent.is_persisted);

@@ -33,13 +33,13 @@ use repair::Repair;
 /// The limit on concurrent membership changes for moves of healthy segments. At this limit, no further drain or
 /// rebalancing move starts.
 const MAX_CONCURRENT_MOVES: usize = 4;
-/// Reduces the cost of scanning large volumes. After a tick that found no work, the scan skips one tick for every this
-/// many groups, unless something changes.
+/// Reduces the cost of scanning a large volume for needed membership changes. After a scan that found no work, the next
+/// scan is delayed by (number of groups / this value) ticks, unless something changes.
 const GROUPS_PER_SKIPPED_TICK: usize = 64;
 /// Like `GROUPS_PER_SKIPPED_TICK`, but used while some node is unreachable.
 const GROUPS_PER_SKIPPED_TICK_IN_OUTAGE: usize = 1024;
-/// The limit on concurrent membership changes for replacing the segments of unreachable nodes. It is low because the
-/// node may return before the rest are started.
+/// The limit on concurrent membership changes for replacing the segments of unreachable nodes. The limit is low because
+/// a node may come back, and its remaining segments then need no replacement.
 const MAX_CHANGES_FOR_UNREACHABLE: usize = 16;
 /// The limit on concurrent membership changes for replacing lost segments. The metadata store is updated one membership
 /// at a time, so more changes would time out.

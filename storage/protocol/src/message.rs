@@ -97,7 +97,8 @@ pub struct ReadPage {
     pub page: PageId,
     /// The LSN as of which to read. It must be an LSN that the instance knows to have been a VDL.
     pub read_point: Lsn,
-    /// The last record of the protection group at or below some VDL that is **not below** `read_point`.
+    /// The protection group's last record at or below a VDL. The requester may use any VDL that is **not below**
+    /// `read_point`.
     pub pg_tail: Lsn,
 }
 
@@ -213,9 +214,9 @@ pub struct WriteHistory {
     pub request: RequestId,
     /// The epoch of the recovery or writer that sends it.
     pub volume_epoch: VolumeEpoch,
-    /// The truncation history to store. Its epoch may be older than `volume_epoch`: a recovery first installs the
-    /// history that it started from, either to update the segment or to roll back the history of a recovery that never
-    /// completed.
+    /// The truncation history to store. Its epoch may be older than `volume_epoch`, because a recovery first installs
+    /// the existing history that it will extend. That either brings the segment up to date, or rolls back a history
+    /// left by a recovery that never completed.
     pub history: Arc<TruncationHistory>,
 }
 
@@ -329,8 +330,9 @@ pub struct GapFill {
     pub epochs: Epochs,
     /// Whether a recovery or a peer sent the records.
     pub source: FillSource,
-    /// If the sender is a recovery, the highest VDL that any segment has persisted, and otherwise zero. No recovery can
-    /// truncate below it, so a segment with a full log can use it to free space for these records.
+    /// The highest VDL that any segment has persisted, if the sender is a recovery. Zero if the sender is a peer. No
+    /// recovery can truncate below this VDL. So a segment with a full log can use it to free space for this message's
+    /// records.
     pub vdl: Lsn,
     /// The last record of the group at or below `vdl`.
     pub pg_tail: Lsn,

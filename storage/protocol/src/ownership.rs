@@ -1,4 +1,4 @@
-//! Decides which writer owns a folder of the archive.
+//! Decides which writer owns an archive folder, the location in the object store that holds one cluster's archived log.
 //!
 //! The cluster's metadata store has a *claim*, which identifies the folder. The folder has an *owner record*, which
 //! changes only by conditional writes. A writer takes over a folder much as recovery takes over a volume: it seals the
@@ -6,7 +6,8 @@
 //! earlier owners still upload. An owner counts an object as archived only if the record is still unsealed after the
 //! upload, so its successor's listing includes that object.
 //!
-//! A writer whose log may not continue the folder's switches to a new folder, and records the switch in the old one.
+//! If a writer's log might not be a continuation of the log in the folder, the writer switches to a new folder. It
+//! records the switch in the old folder.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -15,8 +16,9 @@ use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
-/// The maximum number of old entries that are retained in two lists: the writer IDs of an archive claim, and the fences
-/// of an owner record that no longer invalidate any object.
+/// The maximum number of old entries in each of two lists. One is the list of writer IDs in an archive claim. The other
+/// is the list of fences (limits on late uploads) in an owner record, where only fences that no longer invalidate any
+/// object count as old.
 const MAX_RETAINED_ENTRIES: usize = 32;
 
 /// The physical location of a cluster. Unlike the cluster's files, it changes when the cluster is copied, so it tells a
@@ -33,8 +35,9 @@ pub struct ClusterLocation {
 }
 
 impl ClusterLocation {
-    /// Whether two locations belong to the same cluster. A rename changes the path and a reboot may change the device,
-    /// so one of them may differ. A file system snapshot mounted next to its original changes both.
+    /// Whether two locations belong to the same cluster. Either the path or the device may differ, because a rename
+    /// changes the path and a reboot may change the device. If both differ, the location is a copy, such as a file
+    /// system snapshot mounted next to its original.
     pub fn is_same_cluster(&self, other: &Self) -> bool {
         self.id == other.id && (self.path_hash == other.path_hash || self.device_id == other.device_id)
     }
@@ -43,8 +46,8 @@ impl ClusterLocation {
 /// The reason why a cluster has stopped using an archive folder and switched to a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FolderSwitchReason {
-    /// The cluster was copied or moved, or its settings changed. If the folder's original owner is still running, it
-    /// clears this reason.
+    /// The cluster was copied or moved, or its settings changed. If the writer that owns the old archive folder is
+    /// still running, that writer clears this reason from the folder's owner record.
     ClusterMoved,
     /// Both this cluster and the folder's owner had a valid claim to the folder. Only an operator can determine which
     /// of the two is the primary.
@@ -67,7 +70,7 @@ pub struct ArchiveClaim {
     pub unrecorded_folder_switch: Option<(u64, FolderSwitchReason)>,
 }
 
-/// The identity of one run of a writer, as recorded in the archive.
+/// The identity of one writer, from its start until it stops, as recorded in the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchiveWriter {
     /// A random ID. Copies of a volume use the same epochs, so the epoch alone does not identify a writer.
@@ -231,8 +234,9 @@ impl OwnershipCore {
         self.listing = Some(listing);
     }
 
-    /// Whether an uploaded object counts as archived. Both inputs must be read after the upload: the owner record, and
-    /// whether the object store still has the previous object. A store that was rolled back lacks that object.
+    /// Whether an uploaded object counts as archived. This depends on the folder's owner record, and on whether the
+    /// object store still has the previously uploaded object. That object is missing if the store was rolled back. The
+    /// caller must check both after the upload.
     pub fn confirms_upload(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
         record.owner == Some(self.writer)
             && (record.sealing_writer_id.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
@@ -333,8 +337,9 @@ impl OwnershipCore {
         OwnershipStep::WriteOwnerRecord(folder_id, next)
     }
 
-    /// Switches the cluster to a new archive folder, starting with the claim in the metadata store. That write fails
-    /// for a deposed writer, which would otherwise mistake its successor for an unknown owner.
+    /// Switches the cluster to a new archive folder. The first step writes the cluster's archive claim to the metadata
+    /// store. That write fails for a deposed writer, and so stops it from switching. Such a writer could otherwise
+    /// mistake its successor for an unknown owner of the folder.
     fn switch_to_new_folder(&self, claim: &ArchiveClaim, departure: FolderSwitchReason) -> OwnershipStep {
         OwnershipStep::WriteClaim(ArchiveClaim {
             // Another copy of the cluster may already have taken this attempt's first new folder.

@@ -116,7 +116,8 @@ impl ReadBalancer {
 
     /// Records a request. Request IDs must be ascending. Returns how long to wait before hedging to another node.
     pub fn on_request(&mut self, request: RequestId, node: NodeId, pages: u64, now_us: u64) -> u64 {
-        /// The factor by which a node's queue may take longer than usual before a read is hedged.
+        /// A read is hedged to another node after the usual latency, plus this many times the time that the pages
+        /// queued ahead of it normally take.
         const QUEUE_TIME_FACTOR: u64 = 8;
         /// The minimum time allowed per queued page, which is about one disk read.
         const DISK_PAGE_US: u64 = 100;

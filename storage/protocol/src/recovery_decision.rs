@@ -193,11 +193,12 @@ fn check_group(
     if enough { Ok(()) } else { Err(DecisionError::TooFewReports(pg)) }
 }
 
-/// Chooses the truncation history that the recovery starts from (step 6). It finds each group's highest history epoch,
-/// and takes the history with the lowest of those epochs.
+/// Chooses the existing truncation history that the recovery will extend (step 6 of recovery). It finds each group's
+/// highest history epoch, and takes the history with the lowest of those epochs.
 ///
-/// A newer history was written by a recovery that never completed, because completion needs a write quorum of every
-/// group. Its range must be ignored, or it would truncate records acknowledged to a later writer (README, rule 10).
+/// Any newer history is missing from some group. So it was written by a recovery that never completed, because
+/// completion needs a write quorum of every group. Its range must be ignored, or it would truncate records acknowledged
+/// to a later writer (`storage/protocol/README.md`, rule 10).
 fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: BugInjection) -> Arc<TruncationHistory> {
     let highest = |g: &GroupReports| voting_reports(g, bugs).map(|r| r.history.epoch()).max();
     // Ignore an empty last group, because writers may have opened the volume without it.

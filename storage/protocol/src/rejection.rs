@@ -66,7 +66,8 @@ pub enum RejectReason {
     /// The records conflict with the segment's or are truncated, which indicates a fault in the requester.
     #[error("the records contradict the segment's")]
     BadRecords,
-    /// The records leave a gap, and too many such records are already waiting. The missing records must arrive first.
+    /// The records would leave a gap in the segment's log, and too many records are already waiting above gaps. The
+    /// missing records must arrive first.
     #[error("too many records wait for a gap to close")]
     TooManyGaps,
     /// A flush failed, so the segment's log is unusable and the segment must be rebuilt from its peers.

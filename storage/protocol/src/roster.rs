@@ -1,7 +1,8 @@
 //! The writer's list of its readers: what they still need retained, and when one is evicted.
 //!
-//! A *barrier* is a record that a reader may pass only in the stream of the writer that logged it. So an evicted reader
-//! cannot continue under a later writer, whatever state the routers and the metadata store have.
+//! A *barrier* is a log record that stops evicted readers. A reader may apply a barrier only if it receives it from the
+//! writer that logged it. So an evicted reader cannot continue under a later writer, whatever state the routers and the
+//! metadata store have.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -177,8 +178,8 @@ impl ReaderRegistry {
         self.readers.remove(&reader);
     }
 
-    /// Whether the driver must log another barrier record, which stops evicted readers. If so, it must then call
-    /// [`ReaderRegistry::on_barrier_logged`].
+    /// Whether the driver must log another barrier record, which stops evicted readers. After logging it, the driver
+    /// must call [`ReaderRegistry::on_barrier_logged`].
     pub fn take_barrier_request(&mut self) -> bool {
         let is_due = self.requested_barriers < self.unlogged_barriers.len();
         self.requested_barriers += usize::from(is_due);

@@ -65,8 +65,8 @@ pub struct SegmentCore {
     newest_control: ControlState,
     unflushed_control: VecDeque<UnflushedControl>,
     next_control_token: u64,
-    /// The first seal request with the newest epoch, which identifies the recovery that the epoch was promised to (rule
-    /// 25). It is lost on restart.
+    /// The first seal request that carried the newest epoch. It identifies the recovery to which the segment promised
+    /// that epoch (`storage/protocol/README.md`, rule 25). It is lost on restart.
     first_seal: Option<Seal>,
     links: RecordLinks,
     unflushed_writes: VecDeque<UnflushedWrite>,
@@ -286,7 +286,8 @@ impl SegmentCore {
     /// Accepts missing records from a peer or a recovery.
     ///
     /// The batch may span a truncated LSN range, because the records on either side are adjacent in the group's chain.
-    /// It is split there, since a stored extent is cut off at the first truncated LSN.
+    /// Such a batch is split at that range. If it were stored as one run of records, everything from the first
+    /// truncated LSN on would be cut off.
     fn accept_gap_fill(&mut self, from: SenderId, batch: &RecordBatch) {
         let history = Arc::clone(&self.durable_control.history);
         if !history.truncates_any(batch.summary().first(), batch.summary().last()) {
@@ -408,11 +409,12 @@ impl SegmentCore {
         self.is_out_of_space = out_of_space;
     }
 
-    /// Drops the records above a gap, and returns whether there were any. Further such records are rejected until
-    /// `allow_gaps`.
+    /// Drops the records above a gap in the segment's log, and returns whether there were any. Further such records are
+    /// rejected until `allow_gaps`.
     ///
-    /// This is used when they keep a full log from being freed, since closing the gap needs space too. They are above
-    /// SCL, so nothing relies on them.
+    /// This is used when the log is full and these records keep its space from being freed. Waiting for the gap to
+    /// close would not work, because the missing records need space too. The dropped records are above SCL, so nothing
+    /// relies on them.
     pub fn drop_records_above_gap(&mut self) -> bool {
         self.rejects_gaps = true;
         let had_any = self.links.drop_waiting_extents();

@@ -67,9 +67,9 @@ impl SegmentLayoutInfo {
         }
     }
 
-    /// Whether this existing segment makes the node reject a request to create a segment for a new group with the same
-    /// number. Only the empty leftovers of an earlier attempt may be replaced. Any other such request is delayed or
-    /// based on stale metadata.
+    /// Whether the node must reject `create` because this segment exists. The request is for a new group that has the
+    /// same number as this segment's group. It may only replace an empty segment left by an earlier attempt to add the
+    /// group. In any other case the request is delayed or based on stale metadata.
     pub fn blocks_creation(&self, create: &CreateSegment) -> bool {
         let is_later = (create.volume_epoch, create.to.segment) > (self.volume_epoch, self.id);
         create.membership.epoch().get() == 1 && (self.has_records || !is_later)

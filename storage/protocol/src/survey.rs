@@ -101,8 +101,8 @@ pub struct LayoutSurveyCore {
     request: RequestId,
     stored_layout: StoredLayout,
     nodes: BTreeMap<NodeId, Zone>,
-    /// The nodes that the metadata store lists as active or as storing segments. A newly added group must have had a
-    /// write quorum on them, unless the store missed a membership change.
+    /// The nodes that the metadata store lists as active or as storing segments. Any group that was added since must
+    /// have had a write quorum on these nodes, unless the store missed a membership change.
     nodes_in_use: BTreeSet<NodeId>,
     /// The first group to query.
     first_group: usize,
@@ -353,9 +353,10 @@ impl LayoutSurveyCore {
         Arc::clone(newest)
     }
 
-    /// Whether a group could be in use although no responding node has a segment of it. When a group is added, it needs
-    /// either a write quorum on nodes that store other groups, or all its segments (README, rule 26). This checks whether the
-    /// unresponsive nodes alone could have met that.
+    /// Whether a group could be in use although no responding node has a segment of it. Adding a group succeeds only if
+    /// all its segments were created, or a write quorum of them on nodes that store other groups
+    /// (`storage/protocol/README.md`, rule 26). This checks whether the unresponsive nodes alone could have met that
+    /// condition.
     fn could_be_on_pending_nodes(&self, pg: usize, has_changed: bool) -> bool {
         let could_hold =
             |copies: CopyCount| self.could_fit_on_pending_nodes(pg, has_changed, copies.copies_per_zone());

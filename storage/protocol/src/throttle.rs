@@ -281,8 +281,9 @@ impl Throttle {
 
     /// Updates the highest LSN that a commit has waited for, and detects commits that compete with a bulk write.
     ///
-    /// Only such commits reduce the bytes that bulk writers may have in flight, not a bulk writer's own. A commit is
-    /// known to be another session's if it occurred while a bulk writer was queued or in the middle of a transaction.
+    /// A commit by another session reduces the bytes that bulk writers may have in flight. A bulk writer's own commit
+    /// does not. A commit is known to be another session's if a bulk writer was queued or in mid-transaction at the
+    /// time.
     fn update_awaited_lsn(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
         if awaited > self.awaited_lsn && (is_within_transaction || !self.bulk_queue.is_empty()) {
             self.window.on_concurrent_commit(now_us);

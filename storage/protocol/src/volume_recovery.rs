@@ -351,7 +351,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Copies missing records to the segments that lack them (step 5, rule 11).
+    /// Copies missing records to the segments that lack them. This is step 5 of recovery (`storage/protocol/README.md`,
+    /// rule 11).
     fn send_copies(&mut self) {
         let Some(decision) = self.decision.clone() else { return };
         let base = decision.base_history.epoch();
@@ -405,15 +406,16 @@ impl RecoveryCore {
         }
     }
 
-    /// Resends seal requests to the segments that have not reported, because once sealed they can receive copies and
-    /// help form a write quorum.
+    /// Resends seal requests to the segments that have not reported. A segment that is sealed late can still receive
+    /// its missing records and help form a write quorum.
     fn resend_seals(&mut self) {
         if self.tick_count > 0 {
             self.send_seals();
         }
     }
 
-    /// Sends the new truncation history to the segments that lack it (step 6, rule 11).
+    /// Sends the new truncation history to the segments that lack it. This is step 6 of recovery
+    /// (`storage/protocol/README.md`, rule 11).
     fn send_histories(&mut self) {
         let Some(history) = self.decision.as_ref().map(|d| Arc::clone(&d.history)) else { return };
         let volume_epoch = self.epoch;
@@ -513,8 +515,8 @@ impl RecoveryCore {
         request
     }
 
-    /// The new writer's initial state, once the volume is readable (step 7). The writer must not send anything before
-    /// the state is `Open`.
+    /// The new writer's initial state, available once the volume is readable (step 7 of recovery). The writer must not
+    /// send anything before the recovery's state is `Open`.
     pub fn writer_start(
         &self,
         geometry: VolumeGeometry,

@@ -14,7 +14,8 @@ use redoubt_page::{Lsn, VolumeEpoch};
 /// the wall clock.
 const JUMP_TOLERANCE_US: u64 = 250_000;
 /// The largest backward step of the clock that counts as a normal adjustment, or as the difference between two
-/// machines. Such a step does not make all times within a period of downtime ambiguous.
+/// machines' clocks. A larger step suggests that the clock was wrong, which can make every time within a period of
+/// downtime ambiguous.
 const MAX_CLOCK_ADJUSTMENT_US: i64 = 60_000_000;
 /// The maximum number of clock readings that may wait to be archived. Beyond it, further clock jumps are merged into
 /// the last one.
@@ -79,8 +80,8 @@ impl ClockJumpDetector {
 /// written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRangeForTime {
-    /// The start of the range. Commits up to this clock stamp precede the target time, whatever their timestamps.
-    /// Within the range, their timestamps decide.
+    /// The start of the LSN range that contains the target time. Commits up to this clock reading's LSN count as before
+    /// the target time, whatever their timestamps. Commits within the range are judged by their timestamps.
     pub lower_bound: ClockStamp,
     /// The LSN of the last clock reading before the target time.
     pub last_lsn_before_target: Lsn,
@@ -151,9 +152,9 @@ pub fn find_time_in_log(stamps: impl IntoIterator<Item = ClockStamp>, time_us: i
     }
 }
 
-/// Estimates how much of the first interval in `readings` was clock error rather than real time, from later backward
-/// steps of the clock. Each backward step is attributed to the last downtime or jump before it that was at least as
-/// long.
+/// Estimates how much of the first interval in `readings` was clock error rather than real time. The evidence is later
+/// backward steps of the clock. Each such step is taken to correct the most recent downtime or clock jump that was at
+/// least as long as the step.
 fn corrected_error_us(readings: &[(IntervalKind, ClockStamp)]) -> i64 {
     let unwatched = readings.windows(2).filter(|pair| pair[1].0 != IntervalKind::Steady);
     let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
@@ -199,8 +200,9 @@ enum IntervalKind {
     Jump,
 }
 
-/// Returns each clock reading with the kind of interval that precedes it. Jump markers are skipped. So are the stamps
-/// of objects archived from a backlog, which only repeat the previous time.
+/// Returns each clock reading with the kind of interval that precedes it. Stamps that only mark a clock jump are
+/// skipped. So are the stamps of log objects that were archived late, from a backlog, because those only repeat the
+/// previous time.
 fn clock_readings(stamps: impl IntoIterator<Item = ClockStamp>) -> Vec<(IntervalKind, ClockStamp)> {
     let (mut readings, mut is_marked) = (Vec::<(IntervalKind, ClockStamp)>::new(), false);
     for stamp in stamps {

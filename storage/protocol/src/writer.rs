@@ -50,7 +50,7 @@ pub enum SendPacing {
     /// Send up to this many batches at a time, to every segment. This suits nodes whose network latency exceeds the
     /// time of a flush.
     Pipelined(usize),
-    /// Send the batches that some segments already got to the remaining segments.
+    /// Send each batch that has gone to only some of the segments to the other segments too.
     RemainingSegments,
     /// Send all records to every segment.
     All,
@@ -532,8 +532,8 @@ impl WriterCore {
     }
 
     /// Registers a membership that is about to be written to the metadata store, or `None` if the change was abandoned.
-    /// From now on, well before `change_membership`, records must also meet its write quorum. Its new segment's join
-    /// LSN must be the group's PGCL.
+    /// From this call on, records must also meet that membership's write quorum, even before `change_membership` is
+    /// called. The join LSN of the membership's new segment must be the group's PGCL.
     pub(crate) fn set_expected_membership(&mut self, pg: PgId, expected: Option<Arc<Membership>>) {
         self.groups[pg.get() as usize].set_expected_membership(expected);
     }

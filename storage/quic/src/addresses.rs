@@ -12,8 +12,8 @@ use redoubt_protocol::NodeId;
 /// The addresses on which a node listens during one run of its process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// A random number chosen at each start of the node. The node rejects a connection that is meant for another run,
-    /// because the caller's assignment of groups to shards may be out of date.
+    /// A random number chosen at each start of the node's process. The node rejects a connection that expects another
+    /// number, because the caller may then have an outdated assignment of protection groups to shards.
     pub incarnation: u64,
     /// The assignment of protection groups to shards.
     pub placement: Placement,
@@ -55,8 +55,8 @@ pub trait AddressDirectory: Send + Sync {
 #[derive(Clone)]
 pub(crate) struct Resolver {
     cache: Arc<Mutex<HashMap<NodeId, NodeAddress>>>,
-    /// The nodes with a queued lookup. Each node is queued at most once, because with a slow store the lookups for a
-    /// node that is gone would otherwise starve all others.
+    /// The nodes with a queued address lookup. Each node is queued at most once. Otherwise, if the metadata store were
+    /// slow, repeated lookups for a node that is gone would starve all other lookups.
     queued_nodes: Arc<Mutex<HashSet<NodeId>>>,
     lookups: mpsc::Sender<NodeId>,
 }

@@ -12,8 +12,8 @@ use redoubt_protocol::{
 
 /// The size of the cache of compressed batches, which are kept for segments that are sent the same batch later.
 const CACHE_BYTES: usize = 16 << 20;
-/// The higher size limit of the cache of compressed batches, which applies while the writer may still send the oldest
-/// one. For a segment that is further behind, batches are compressed again.
+/// The size limit of the cache of compressed batches while the writer may still need to send the oldest cached batch.
+/// Otherwise the lower [`CACHE_BYTES`] applies. If a segment lags by more than this, its batches are compressed again.
 const MAX_CACHE_BYTES: usize = 64 << 20;
 
 /// A queue that keeps messages in order while their batches are compressed. Each batch is compressed once for all

@@ -11,8 +11,8 @@ use quinn_proto::congestion::{Controller, ControllerFactory, Cubic, CubicConfig}
 /// The number of packets that QUIC may receive before it must acknowledge them. Usually a response carries the
 /// acknowledgement earlier.
 pub(crate) const MAX_UNACKED_PACKETS: u32 = 14;
-/// The minimum congestion window. It exceeds `MAX_UNACKED_PACKETS` packets of the largest size, or every window would
-/// end with a wait for the delayed acknowledgement.
+/// The minimum congestion window. It is larger than `MAX_UNACKED_PACKETS` packets of the largest size. A smaller window
+/// could fill before the receiver has to acknowledge, so the sender would wait for a delayed acknowledgement each time.
 const MIN_WINDOW_BYTES: u64 = 256 << 10;
 
 pub(crate) struct MinWindowCubicFactory;

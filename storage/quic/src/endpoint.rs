@@ -39,8 +39,8 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Creates an endpoint for outgoing connections. A storage node passes the random ID of its run as `incarnation`,
-    /// and its endpoint then also accepts incoming connections.
+    /// Creates an endpoint for outgoing connections. If `incarnation` is given, the endpoint also accepts incoming
+    /// connections. It is the random ID that a storage node chooses at each start.
     pub(crate) fn new(
         identity: &Identity,
         socket: &Socket,

@@ -207,8 +207,8 @@ impl Link {
         )
     }
 
-    /// Verifies the peer's identity and marks the connection open. The two `urgent` streams have priority over the
-    /// remaining one, and the second of them has the highest priority.
+    /// Verifies the peer's identity and marks the connection open. `urgent` names the two streams that get priority
+    /// over the third, with the highest priority last.
     fn open(&mut self, other: MemberName, urgent: [StreamKind; 2]) -> Result<(), LinkError> {
         if !is_issued_to(&peer_chain(&self.connection), other) {
             return Err(LinkError::WrongIdentity("its certificate is another member's"));

@@ -8,8 +8,8 @@ use redoubt_protocol::SenderId;
 
 use crate::link::Link;
 
-/// The minimum time until a connection's next timer for it to count as idle. With an earlier timer it stays active,
-/// because it is waiting for an acknowledgement or has to send one.
+/// A connection counts as idle only if its next timer is at least this far away. An earlier timer means that the
+/// connection is waiting for an acknowledgement or has to send one, so it stays active.
 const MIN_IDLE_TIME: Duration = Duration::from_millis(200);
 
 #[derive(Default)]

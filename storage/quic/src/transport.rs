@@ -42,8 +42,8 @@ const MAX_QUEUED_MESSAGES: usize = 16 * 1024;
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of ticks after which requests that have made no progress are resent.
 const TICKS_PER_RESEND: u32 = 4;
-/// How often records are sent to the segments that are not in the fastest write quorum. This is also the most that a
-/// commit is delayed when a segment of that quorum becomes slow or fails.
+/// How often records are sent to the slower segments, those outside the write quorum that responds fastest. If a
+/// segment of that quorum becomes slow or fails, a commit is delayed by at most this interval.
 const SLOW_SEGMENT_SEND_INTERVAL: Duration = Duration::from_millis(10);
 /// The minimum round-trip time at which several batches are kept in flight to a node. Nearer nodes get one batch at a
 /// time.
@@ -86,8 +86,8 @@ struct Connections {
     /// When the receive thread's timer wakes it, or `None` while it is awake.
     wake_at: Option<Instant>,
     drained_messages: Vec<(NodeId, Message)>,
-    /// The pending requests to take outgoing messages from the volume. They are deferred while a batch needs
-    /// compressing, so that the volume's batches fill up meanwhile.
+    /// The pending requests to take outgoing messages from the volume. They are deferred while a batch is waiting to be
+    /// compressed, so that the volume collects more records into its next batches meanwhile.
     pending_drains: VecDeque<SendPacing>,
     compression_queue: CompressionQueue,
     /// The batch compressor, or `None` while a thread is using it.
@@ -367,8 +367,8 @@ impl Connections {
             .for_each(|(_, link)| link.write());
     }
 
-    /// Returns the number of batches needed to fill the round trip to a majority of the nodes. Loopback connections are
-    /// ignored, because their round trip is only CPU time.
+    /// Returns the number of batches to keep in flight so that sending continues throughout a round trip to a majority
+    /// of the nodes. Loopback connections are ignored, because their round trip is only CPU time.
     fn batches_per_round_trip(&self) -> usize {
         let connections =
             self.endpoint.links.all().filter(|link| link.is_open()).map(|link| &link.connection);
@@ -420,8 +420,9 @@ impl Connections {
     }
 }
 
-/// Returns the number of batches to keep in flight on one path. The minimum round-trip time reflects the distance. Any
-/// excess in the smoothed round-trip time is queueing delay, for which fewer batches work better.
+/// Returns the number of batches to keep in flight on one network path. A higher minimum round-trip time means a longer
+/// distance, and so more batches. If the smoothed round-trip time exceeds the minimum, the difference is queueing
+/// delay, which calls for fewer batches.
 fn batches_in_flight_for_rtt(min_rtt: Duration, smoothed_rtt: Duration) -> usize {
     if min_rtt < PIPELINING_MIN_RTT {
         return 1;

@@ -53,8 +53,8 @@ pub(crate) struct Shared {
     stores: Mutex<BTreeMap<RequestOptions, Arc<AmazonS3>>>,
     pub(crate) request_timeout: Duration,
     pub(crate) upload_tuning: Mutex<UploadTuning>,
-    /// Whether any request has succeeded. Until then, a rejection or connection failure more likely means a mistyped
-    /// key or URL.
+    /// Whether any request has succeeded. Before the first success, a rejection or connection failure probably means a
+    /// mistyped key or URL rather than an outage.
     pub(crate) has_succeeded: AtomicBool,
 }
 

@@ -66,11 +66,11 @@ pub fn is_rejection(text: &str) -> bool {
     answer.is_some_and(|answer| (400..500).contains(&answer.status) && !answer.is_transient())
 }
 
-/// Creates HTTP clients that convert an error inside a `200 OK` response to its proper status.
+/// Creates HTTP clients that convert an error inside a `200 OK` response to the error's proper status.
 ///
-/// S3 sends that status before it has finished a CompleteMultipartUpload or a CopyObject. `object_store` only searches
-/// such a body for two codes. It would miss other errors, and mistake the success of an object named `SlowDown.csv` for
-/// a failure.
+/// S3 sends `200 OK` before it has finished a CompleteMultipartUpload or a CopyObject, and reports a later failure in
+/// the body. `object_store` only searches such a body for two error codes. It would miss other errors, and mistake the
+/// success of an object named `SlowDown.csv` for a failure.
 #[derive(Debug)]
 pub(crate) struct Connector;
 

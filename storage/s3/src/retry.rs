@@ -18,8 +18,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(8);
 pub(crate) struct RetryPolicy {
     timeout: Duration,
     on_failure: Box<dyn Fn(&Error) + Send + Sync>,
-    /// Whether a request has been retried for the whole timeout without success. If so, a job that continues with other
-    /// objects does not wait that long again for each.
+    /// Whether a request has been retried for the whole timeout without success. If so, and the job goes on to other
+    /// objects, their requests are not retried for that long.
     is_exhausted: AtomicBool,
 }
 

@@ -35,9 +35,9 @@ impl Client {
         self.upload(payload.content_length(), put).await
     }
 
-    /// Performs an upload, and adapts the settings of later ones. Object Lock requires a checksum and some stores
-    /// reject one, so a rejected upload is tried again with the checksum switched on or off. After a timeout, later
-    /// uploads get twice the time, until an upload of that size is fast again.
+    /// Performs an upload, and adapts the settings of later uploads. S3 Object Lock requires a checksum, but some
+    /// stores reject checksums. A rejected upload is therefore tried again with the opposite checksum setting. After a
+    /// timeout, later uploads get twice the time, until an upload as large as the failed one is fast again.
     pub(crate) async fn upload<T, F: Future<Output = Result<T>>>(
         &self,
         bytes: usize,

@@ -97,7 +97,7 @@ struct World {
     objects: Vec<Object>,
     /// The cluster identity of each archive folder's first owner.
     first_owner_by_folder: BTreeMap<u64, ClusterLocation>,
-    /// The archive folders in which it was ever recorded that their cluster stopped using them.
+    /// The archive folders that were at any time marked as no longer used by their cluster.
     abandoned_folders: BTreeSet<u64>,
 }
 

@@ -80,9 +80,10 @@ impl fmt::Display for Fault {
 pub struct FaultPlan {
     strength: BTreeMap<Fault, u64>,
     /// Whether the logs are small enough to wrap around, so that nodes coalesce and recycle chunks throughout the run.
-    /// `from_seed` gives full disks only to these seeds, and limits them to `SMALL_LOG_FAULTS` or `SHARED_LOG_FAULTS`,
-    /// which do not keep a segment down while its peers' logs wrap. Scripts such as `away-for-a-round` cover that case,
-    /// in which the segment gets pages in place of the recycled records (`storage/protocol/CATCH_UP.md`).
+    /// Only such seeds get full disks from `from_seed`. Their faults are limited to `SMALL_LOG_FAULTS` or
+    /// `SHARED_LOG_FAULTS`, which never keep a segment down while its peers' logs wrap. Scripts such as
+    /// `away-for-a-round` test that longer outage, after which the segment gets pages in place of the recycled records
+    /// (`storage/protocol/CATCH_UP.md`).
     pub has_small_logs: bool,
     /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind by
     /// more than it contains, so their host may be killed while it wraps around.
@@ -103,8 +104,8 @@ pub struct FaultPlan {
     pub is_pipelined: bool,
     /// The factor by which all links and disks are slowed down for the whole run. Timers are not slowed.
     pub slowdown_factor: u64,
-    /// The number of copies. Groups start on that many of the first nodes. If each node has its own host, they are
-    /// rebalanced over the other nodes of their zones.
+    /// The number of copies, `n`. Each group starts on the first `n` nodes. If each node has its own host, the segments
+    /// are later rebalanced over the other nodes of their zones.
     pub copies: CopyCount,
 }
 
@@ -251,8 +252,8 @@ impl Coverage {
     }
 }
 
-/// The events that must each occur at least once in a long range of seeds, or the range has not tested enough: every
-/// fault, and every situation that the protocol exists to handle.
+/// The events that must each occur at least once in a long range of seeds: every fault, and every situation that the
+/// protocol exists to handle. If one never occurs, the range has not tested enough.
 pub const REQUIRED_EVENTS: &[&str] = &[
     "message lost",
     "message duplicated",

@@ -254,8 +254,9 @@ impl World {
         }
     }
 
-    /// Randomly decides whether to freeze a process at a critical step. If so, returns the time at which it resumes,
-    /// and the metadata store's current contents, on which it will then act although they may be stale.
+    /// Randomly decides whether to freeze a process at a critical step. If so, returns the time at which the process
+    /// resumes, and the metadata store's current contents. The resumed process acts on those contents, although they
+    /// may be stale by then.
     fn maybe_freeze(&mut self, permille: u64) -> Option<(u64, StoreBackup<StoredValue>)> {
         let longest = if self.rng.chance_permille(300) { 12 } else { 150 };
         (self.are_faults_enabled()

@@ -26,19 +26,20 @@ struct WrittenRecord {
 #[derive(Clone, Debug, Default)]
 struct ReportedState {
     promised_epoch: VolumeEpoch,
-    /// For each epoch of truncation history, the lowest and highest SCL in the last batch of messages that reported
-    /// one.
+    /// For each truncation history, by epoch: the lowest and highest SCL that the segment reported in its latest batch
+    /// of messages with an SCL under that history.
     scl_range_by_epoch: BTreeMap<VolumeEpoch, (Lsn, Lsn)>,
     counts_in_quorums: bool,
 }
 
 impl ReportedState {
-    /// Checks that the reports from one batch of messages are consistent with the earlier ones, and merges them in.
+    /// Checks that a segment's reports from one batch of messages are consistent with its earlier ones, and merges them
+    /// in.
     ///
-    /// A truncation history may be reverted. If a recovery finds it on some segments and knows that its writer never
-    /// opened the volume, the recovery overwrites it with its own base history (rule 6 of the protocol). Records that
-    /// the later history truncated do not come back. The SCL may then be lower than it was under the earlier history,
-    /// but not lower than under the later one.
+    /// A segment may revert from a later truncation history to an earlier one. This happens if the later history's
+    /// writer never opened the volume, and the next recovery overwrites it (`storage/protocol/README.md`, rule 6).
+    /// Records that the later history truncated do not come back. The SCL may then be lower than it first was under the
+    /// earlier history, but not lower than under the later one.
     fn check_and_merge(&mut self, segment: SegmentId, new: ReportedState) {
         for (history, (scl, _)) in &new.scl_range_by_epoch {
             let later = (Bound::Excluded(*history), Bound::Unbounded);
@@ -222,9 +223,11 @@ impl GroundTruth {
     }
 
     /// Checks one batch of messages from the segments of a host. Their relative order is unknown, because nodes sort
-    /// their output by receiver. Asserts that promised epochs never decrease, even across restarts; that the SCL never
-    /// decreases under one history; that a segment that counts in quorums always will; and that an SCL is the LSN of a
-    /// record of the segment's group.
+    /// their output by receiver. Asserts that:
+    /// - Promised epochs never decrease, even across restarts.
+    /// - A segment's SCL never decreases under one truncation history.
+    /// - A segment that counts in quorums never stops counting.
+    /// - An SCL is the LSN of a record of the segment's group.
     pub fn check_segment_messages<'a>(&mut self, messages: impl Iterator<Item = &'a Message>) {
         let mut news: BTreeMap<SegmentId, ReportedState> = BTreeMap::new();
         for message in messages {

@@ -16,9 +16,9 @@ use crate::world::{World, ZONE_COUNT};
 /// The timeout of the state machine that replaces and repairs segments, passed to `MembershipCore::new`.
 pub(crate) const MEMBERSHIP_TIMEOUT_MS: u64 = 300;
 
-/// The simulated cluster metadata: the current writer epoch and the groups' memberships. The memberships are in a store
-/// that fails. The volume's record is kept outside that store: its requests are delayed and fail in the same way, but
-/// it is never rolled back.
+/// The simulated cluster metadata: the current writer epoch and the groups' memberships. The memberships are in a
+/// simulated store with injected faults. The volume record, which holds the epoch, is kept outside that store so that
+/// it is never rolled back. Requests for it are still delayed and fail in the same way.
 pub(crate) struct Metadata {
     pub(crate) epoch: VolumeEpoch,
     pub(crate) next_segment_id: u64,
@@ -71,8 +71,9 @@ impl Metadata {
         }
     }
 
-    /// Asserts that a membership used by the writer of epoch `by` was in the store before any later recovery could read
-    /// the group.
+    /// Asserts that a membership was stored in time for every later recovery to see it. `by` is the epoch of the writer
+    /// that uses the membership. The membership must have reached the metadata store before any later epoch was
+    /// acquired.
     fn check_published(&self, pg: PgId, membership: &Arc<Membership>, by: VolumeEpoch) {
         let is_named = self
             .published_memberships

@@ -30,7 +30,8 @@ pub struct Options {
     pub disabled_faults: Vec<Fault>,
     /// Whether writers discard pages.
     pub has_discards: bool,
-    /// Whether most pages are rarely changed, so that no later record masks a lost one.
+    /// Whether most pages are rarely changed. The loss of a record then stays visible, because no later change to the
+    /// same page hides it.
     pub has_cold_pages: bool,
     /// The bugs to inject.
     pub bugs: SimBugs,

@@ -13,8 +13,9 @@ use crate::world::World;
 /// A scripted fault scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Script {
-    /// Two nodes lag, and a third loses its disk and returns. In one group, the next recovery reaches only these three.
-    /// Then the new segments are filled, while both sending and receiving hosts are killed.
+    /// Two nodes lag, and a third loses its disk and returns with empty replacement segments. For one protection group,
+    /// the next recovery can reach only these three nodes. Then the replacement segments catch up from their peers,
+    /// while both sending and receiving hosts are killed.
     WipedWhileTwoLag,
     /// A writer reaches three nodes of a group, and the next recovery reaches the other three.
     ThreeThreePartition,
@@ -22,8 +23,9 @@ pub enum Script {
     /// records are still being flushed there, along with two nodes that have none of those records. The writer is not
     /// notified.
     SealedWhileSlow,
-    /// Two nodes stop receiving a group's records, a third pauses, and a fourth loses its disk. The third resumes once
-    /// the replacement has started, and the next recovery reaches the new segment and the two lagging ones.
+    /// Two nodes stop receiving a protection group's records, a third pauses, and a fourth loses its disk. The third
+    /// resumes once a new segment has begun to replace the lost one. The next recovery reaches that new segment and the
+    /// two lagging nodes.
     ReplacedWhileOnePauses,
     /// Two of the three full segments are down while logs wrap around and writers change. Then the third loses its
     /// disk.
@@ -35,8 +37,8 @@ pub enum Script {
     DeposedWhileReplacing,
     /// A zone and one more node lose their disks, perhaps during a replacement, while two survivors lag and writers change.
     ZonePlusOneLost,
-    /// Three nodes are abandoned and then return, possibly with the old writer, after the metadata store was rolled
-    /// back to before the repair.
+    /// Three nodes are given up, and a repair replaces their segments. The metadata store is then rolled back to before
+    /// the repair. The three nodes return, possibly with the old writer.
     ThreeAbandonedNodesReturn,
     /// Four nodes are abandoned and then return.
     FourAbandonedNodesReturn,
@@ -278,8 +280,8 @@ impl World {
         self.run_for_duration(100_000);
     }
 
-    /// Runs until a record that has not been appended yet is acknowledged. Panics if that takes longer than
-    /// `within_us`.
+    /// Runs the simulation until some newly appended record is acknowledged. Records appended before this call do not
+    /// count. Panics if that takes longer than `within_us`.
     fn expect_commit(&mut self, within_us: u64) {
         let (end_us, mut next) = (self.now_us + within_us, None);
         loop {

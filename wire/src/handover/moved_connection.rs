@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
 
-/// The prefix of a serialized connection that has TLS or advisory locks. Release 0.4.0 ignores unknown fields, and
-/// would continue without encryption or without the locks. This byte is not valid JSON, so that release closes the
-/// connection instead.
+/// The prefix of a serialized connection that has TLS or advisory locks. Release 0.4.0 ignores unknown fields, so it
+/// would resume such a connection without encryption or without the locks. The prefix makes the JSON invalid, so
+/// release 0.4.0 closes the connection instead.
 const INCOMPATIBLE_FORMAT_PREFIX: &[u8] = b"!";
 
 #[derive(Serialize, Deserialize)]

@@ -48,8 +48,8 @@ impl HandoverManifest {
     }
 }
 
-/// The state of an incoming handover of sessions. Advisory locks stay frozen until all sessions that hold some have
-/// arrived, and notifications are retained until all listening sessions have arrived.
+/// The state of an incoming handover of sessions. Advisory locks stay frozen until all sessions that hold advisory
+/// locks have arrived. Notifications are retained until all listening sessions have arrived.
 #[derive(Default)]
 pub(crate) struct HandoverReceiver {
     expected_manifest: Mutex<Option<HandoverManifest>>,

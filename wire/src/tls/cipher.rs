@@ -103,8 +103,8 @@ impl Cipher {
         Ok((plaintext[end].into(), &plaintext[..end]))
     }
 
-    /// Returns the nonce for a record. AES-GCM in TLS 1.2 lets the sender choose it. This uses rustls's scheme, because
-    /// rustls sent the first record under this key.
+    /// Returns the nonce for a record. AES-GCM in TLS 1.2 lets the sender choose the nonce. This function chooses it as
+    /// rustls does, because rustls has already sent the first record under the same key, and nonces must not repeat.
     fn nonce(&self, sequence: u64) -> [u8; NONCE_LEN] {
         let mut nonce = self.iv;
         for (byte, mask) in nonce[NONCE_LEN - SEQUENCE_BYTES..].iter_mut().zip(sequence.to_be_bytes()) {

@@ -185,8 +185,9 @@ impl MovableRecordLayer {
         Ok(())
     }
 
-    /// Decrypts the next record, and returns whether a complete one was available. Any number of records may carry no
-    /// data: the RFCs set no limit, and Java requests a key update after every record until the response arrives.
+    /// Decrypts the next record, and returns whether a complete one was available. There is no limit on the number of
+    /// records without data. The RFCs set none, and Java clients request a key update after every record until the
+    /// server's response arrives.
     fn open_record(&mut self, output: &mut ReadBuf<'_>) -> Result<bool, AlertDescription> {
         let Some(&header) = self.received_ciphertext.first_chunk::<HEADER_BYTES>() else { return Ok(false) };
         self.decrypter.check_header(&header)?;

@@ -1,6 +1,6 @@
-//! Handles the system's failure to start another thread. If all existing threads were waiting for a lock, its holder
-//! could never commit. So the watcher then polls the sockets itself, and fails the youngest waiting statement whenever
-//! connections are stuck in the queue.
+//! Handles the system's failure to start another thread. If all existing threads were waiting for a lock, the lock's
+//! holder would have no thread to commit on. So the monitoring thread then polls the sockets itself. Whenever
+//! connections are stuck in the run queue, it frees a thread by failing the youngest waiting statement.
 
 use super::{Pool, State, now_us};
 use crate::reactor::Events;

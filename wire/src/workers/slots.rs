@@ -52,8 +52,8 @@ impl Pool {
             .store(state.slot_limit.cast_signed() - state.occupied_slots().cast_signed(), SeqCst);
     }
 
-    /// Acquires a worker slot for a thread that has lost its slot, or that holds one beyond a lowered limit. Returns
-    /// false if the thread must exit instead.
+    /// Acquires a worker slot (a permit to run tasks) for a thread. The thread has either lost its slot, or holds one
+    /// that is no longer usable because the slot limit was lowered. Returns false if the thread must exit instead.
     #[cold]
     pub(super) fn acquire_slot(self: &Arc<Self>, worker: &Arc<Worker>) -> bool {
         let mut state = self.state.lock();

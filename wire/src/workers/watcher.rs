@@ -1,4 +1,5 @@
-//! The watcher thread, which takes worker slots away from long runs and monitors those runs.
+//! The watcher thread, which monitors tasks that run for long without yielding. It takes the worker slot (the permit to
+//! run tasks) from such a task's thread, so that another thread can serve the other connections.
 
 use super::{Pool, State, TaskRun, now_us};
 use parking_lot::MutexGuard;

@@ -16,8 +16,8 @@ const INTROSPECTION_SQL: &str = include_str!("../../../growth/introspection.sql"
 /// The maximum ratio of Redoubt's run time to PostgreSQL's, for a job at ten times its usual size.
 const MAX_JOB_TIME_RATIO: f64 = 3.0;
 const MAX_INTROSPECTION_TIME_RATIO: f64 = 2.0;
-/// The number of runs of a catalog query, of which the fastest counts. A job is repeated in the same way if its first
-/// run is too slow.
+/// The number of runs of a catalog query, of which the fastest counts. A benchmark job also gets up to this many runs,
+/// but only if its first run is too slow.
 const MAX_TIMING_RUNS: usize = 3;
 
 struct Options {

@@ -1,4 +1,4 @@
-//! The templates of the steps that age a table.
+//! SQL templates for the random changes (steps) that give a test table the history of a long-lived one.
 //!
 //! In a template, `{a|b}` is a random alternative and `#` a random number. Each template works on one column, and its
 //! placeholder determines which columns qualify (`table.rs` defines the classes): `<any>`, `<written>`, `<new>` and so

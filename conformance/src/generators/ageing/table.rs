@@ -7,7 +7,8 @@ use crate::side_by_side::{first_error, query_rows};
 use serde::Deserialize;
 
 const MAX_ADDED_COLUMNS: usize = 4;
-/// The number of distinct names for indexes and policies. A new one replaces the existing one with the same name.
+/// The number of distinct names for the indexes and policies that are added to a test table. A new index or policy
+/// replaces the existing one with the same name.
 const OBJECT_NAME_COUNT: usize = 2;
 
 const DESCRIBE_TABLE_SQL: &str = "

@@ -1,6 +1,7 @@
 //! Sample values and conversions for column types. Types are named as `format_type` prints them.
 
-/// The types of added columns, each with sample values, most of which are equal but not identical.
+/// The types of the columns that are added to test tables, each with sample values. Most of the samples compare as
+/// equal to one another but are not identical.
 pub(super) const ADDED_COLUMN_TYPES: &[(&str, &[&str])] = &[
     ("text", &["ann", "Ann", ""]),
     ("character varying(9)", &["ann", "ann ", "bob"]),
@@ -41,8 +42,8 @@ pub(super) fn large_value_expr(of: &str) -> Option<&'static str> {
     })
 }
 
-/// Returns the types to which a column can be changed without a table rewrite. Only an added column may get a type with
-/// different operators.
+/// Returns the types to which a column can be changed without a table rewrite. Types with different operators are
+/// included only for a column that was added after the table's creation (`is_added`).
 pub(super) fn wider_types(of: &str, is_added: bool) -> &'static [&'static str] {
     match of.split_once('(').map_or((of, false), |(name, _)| (name, true)) {
         _ if of.ends_with("[]") => &[],

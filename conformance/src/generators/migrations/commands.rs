@@ -11,8 +11,8 @@ pub(super) struct CommandGroup {
     pub role: SessionRole,
     /// Whether the commands' table must be partitioned (true) or must not be (false). `None` allows both.
     pub requires_partitioned: Option<bool>,
-    /// The kind of application statement that is least likely to be blocked by these commands' locks. Half of the
-    /// group's cases use it.
+    /// The kind of application statement that is least likely to be blocked by the locks of this group of DDL commands.
+    /// Half of the test cases for the group use that kind of statement.
     pub least_blocked_access: AccessKind,
     pub commands: &'static [&'static str],
 }

@@ -259,7 +259,7 @@ impl<'a> CaseRunner<'a> {
     }
 }
 
-/// Returns the blocked sessions whose order of execution affects the results.
+/// Returns the blocked sessions, except for the maintenance session, whose timing cannot affect results.
 fn blocked_sessions(waits: &LockWaits) -> impl Iterator<Item = SessionRole> {
     waits.keys().copied().filter(|role| *role != SessionRole::Maintenance)
 }

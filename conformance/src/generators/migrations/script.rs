@@ -42,9 +42,9 @@ impl SessionRole {
 pub(super) struct Step {
     pub role: SessionRole,
     pub sql: String,
-    /// Equivalent SQL that avoids an anomaly of PostgreSQL: some of its commands hide rows from older snapshots, or let
-    /// a statement rely on state that it read before a lock wait. Redoubt may match PostgreSQL's results for either
-    /// form.
+    /// SQL that is equivalent to the step's, but avoids an anomaly of PostgreSQL. Some PostgreSQL commands hide rows
+    /// from older snapshots, or let a statement rely on state that it read before a lock wait. Redoubt passes if it
+    /// matches PostgreSQL's results for either form.
     pub alternative_sql: Option<String>,
 }
 

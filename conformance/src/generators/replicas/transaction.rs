@@ -1,5 +1,6 @@
-//! The transactions during which replicas are queried. They work on any table, and a pair of them leaves its rows
-//! unchanged, except for the effects of its triggers and foreign keys.
+//! The transactions during which replicas are queried. They work on any table and come in pairs: one deletes rows and
+//! the next reinserts them. A pair leaves the table's rows unchanged, except for the effects of triggers and foreign
+//! keys.
 
 use crate::rng::SeededRng;
 use crate::side_by_side::{SessionPair, rows_as_text};

@@ -234,8 +234,9 @@ impl ScriptRun<'_> {
         Ok(waits.into_iter().flatten().collect())
     }
 
-    /// Checks the blockers that the servers report. If several sessions lock a row, each server may report a different
-    /// one. In that case the wait must continue after the one that PostgreSQL reports has rolled back.
+    /// Checks which sessions each server reports as blocking a statement. If several sessions lock a row, the servers
+    /// may name different ones. The session that PostgreSQL names is then rolled back, and the statement must still be
+    /// blocked.
     fn check_blockers(&mut self, blockers: &[Blockers]) -> Result<(), StopReason> {
         let [ours, theirs] = blockers else { return Ok(()) };
         let Some(&named) = theirs.first().filter(|_| !ours.is_empty() && ours.is_disjoint(theirs)) else {

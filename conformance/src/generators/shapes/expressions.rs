@@ -83,7 +83,8 @@ pub const VALIDITY_EXPRESSIONS: ExpressionGroups = &[
 pub const REPAIR_EXPRESSIONS: ExpressionGroups = &[(PointSet(1e-9), &["ST_MakeValid(filled(a))"])];
 
 /// An SQL condition that is true if PostGIS rounds one self-intersection of an invalid shape to two distinct points.
-/// The tiny polygon between them makes its repair swap the inside and outside of adjacent faces.
+/// That creates a tiny polygon between the points. When PostGIS repairs such a shape, it swaps the inside and outside
+/// of the adjacent faces.
 pub const HAS_SLIVERS_SQL: &str = "NOT ST_IsValid(a) AND EXISTS (
     SELECT FROM ST_Dump(ST_Polygonize(ARRAY[ST_UnaryUnion(ST_Boundary(ST_CollectionExtract(filled(a), 3)))]))
     WHERE ST_Area(geom) < 1e-13)";

@@ -129,8 +129,8 @@ fn rotated_credentials_are_reloaded(store: &S3Server) {
     wait_until("it archives", || server.try_psql("SELECT pg_switch_wal()").is_ok());
 }
 
-/// Checks that an endpoint in the S3 URL overrides those in the environment. The command has credentials, and every
-/// endpoint that its environment could name is a proxy of this test that rejects all requests.
+/// Checks that an endpoint in the S3 URL overrides those in the environment. The command under test has credentials.
+/// Every endpoint variable in its environment points to a test proxy that rejects all requests.
 fn the_endpoint_in_the_url_takes_precedence(store: &S3Server) {
     let ((url, _link), (other, link)) = (store.proxied_url("role"), store.proxied_url("role"));
     link(ProxyMode::RejectMatching("", "403 Access Denied"));

@@ -126,8 +126,8 @@ fn a_restore_serves_queries_while_it_fills_its_nodes() {
     server.assert_integrity();
 }
 
-/// Returns the total size of the files that a server has open in its `origin` directory, in megabytes. Each is rounded
-/// up to a multiple of 4 MB.
+/// Returns the total size, in megabytes, of the files that a server has open in its `origin` directory, which holds a
+/// clone's base image. Each file is rounded up to a multiple of 4 MB.
 fn unpacked_mb(server: &Server) -> u64 {
     let open = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("a process").flatten();
     let is_in_origin = |file: &fs::DirEntry| {

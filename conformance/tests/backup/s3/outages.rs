@@ -99,7 +99,8 @@ pub(super) fn a_base_backup_resumes(store: &S3Server) {
 }
 
 /// Checks that a conditional write fails if the object has changed since it was read. A copy of the server reads the
-/// owner object, and writes it after the original has been restarted.
+/// object that records the archive's owner. The original server is then restarted, and only after that does the copy's
+/// write take place.
 pub(super) fn a_late_conditional_write_fails(store: &S3Server) {
     let (home, (url, link)) =
         (DataDir::new("late"), store.proxied_url_with_shared_mode(bind_listener(), "late"));

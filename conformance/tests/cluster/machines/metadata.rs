@@ -137,12 +137,13 @@ fn the_metadata_files_of_a_single_machine_are_rebuilt_at_its_start() {
 const GROUP_KEY_BASE64: &str = "L3JlZG91YnQvbWFpbi9ncm91cC0w";
 const VOLUME_KEY_BASE64: &str = "L3JlZG91YnQvbWFpbi92b2x1bWU=";
 
-/// The state of a proxy through which etcd applies every transaction, but the first response to each is lost.
+/// The state of a proxy in front of etcd. The proxy forwards every transaction, but drops the response the first time
+/// that it sees each one.
 #[derive(Default)]
 struct ResponseDropper {
     seen_requests: HashSet<String>,
-    /// Whether to drop every response to the etcd transaction that adds a newly published protection group to the
-    /// volume, not just the first.
+    /// Whether the proxy drops every response to one particular etcd transaction, instead of only the first. That
+    /// transaction adds a newly published protection group to the volume.
     drops_volume_updates: bool,
     is_group_published: bool,
 }

@@ -11,8 +11,8 @@ use std::net::TcpListener;
 
 const DIGEST_QUERY: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
 
-/// Starts three nodes without a volume, and the parent cluster `old`. Each of its rows has its own page, and its last
-/// change is only in the log.
+/// Starts three storage nodes that have no volume yet, and a parent cluster named `old`. Each row of the parent has its
+/// own page. The parent's last change exists only in the log.
 fn start_nodes_and_parent(archive: &str, rows: u32) -> (LoopbackCluster, Server) {
     let mut site = LoopbackCluster::new();
     site.zones = "abc";
@@ -163,8 +163,8 @@ fn a_clone_survives_kills_and_its_parents_retention_time() {
     (1..=3).for_each(|instance| wait_for_same_rows(&site, instance, &old));
 }
 
-/// Checks that a clone's retention hold on its parent's archive can be released by the clone's name. The Kubernetes
-/// operator does this when such a clone is deleted.
+/// Checks that a clone's retention hold can be released by giving the clone's name. The hold keeps the parent's archive
+/// from expiring data that the clone needs. The Kubernetes operator releases it this way when the clone is deleted.
 #[test]
 fn a_retention_hold_is_released_by_the_clones_name() {
     let (site, _old) = start_nodes_and_parent("archive", 10);

@@ -32,8 +32,8 @@ fn wait_for_six_copies(dir: &Path) {
     });
 }
 
-/// Waits until each group has six complete segments whose layout (the node of each, and whether it is full) satisfies
-/// `condition`.
+/// Waits until each protection group has six caught-up segments, and their layout satisfies `condition`. The layout
+/// gives each segment's node, and whether it is a full segment (one that stores pages as well as log).
 fn wait_for_layout(site: &LoopbackCluster, condition: impl Fn(&[(u64, bool)]) -> bool) {
     wait("the layout", || {
         let (status, mut layout) = (members::cluster_status(&site.home.join("i1")), Vec::new());

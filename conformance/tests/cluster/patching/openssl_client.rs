@@ -10,7 +10,8 @@ use std::sync::{Arc, Barrier, mpsc};
 
 pub struct OpensslClient {
     child: Child,
-    /// Makes the relay wait at the barrier twice, halfway through the next bytes that it forwards.
+    /// Tells the relay to pause halfway through the next bytes that it forwards. The relay then waits at `barrier`
+    /// twice: once to signal that it has paused, and once to be resumed.
     pause_relay: mpsc::Sender<()>,
     barrier: Arc<Barrier>,
 }

@@ -26,8 +26,8 @@ impl RowWriters {
         self.acked_numbers.each_ref().map(|n| n.load(SeqCst))
     }
 
-    /// Inserts rows through one machine. An unacknowledged row is sent again. An acknowledged one never is, so its loss
-    /// stays visible.
+    /// Inserts rows through one machine. An unacknowledged row is sent again. An acknowledged row is never sent again,
+    /// so the test will notice if it is lost.
     pub fn insert_through_machine(&self, machine: usize) {
         let (last, mut session) = (&self.acked_numbers[machine - 1], None);
         while !self.is_stopped.load(SeqCst) {

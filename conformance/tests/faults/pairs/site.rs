@@ -185,7 +185,8 @@ impl ThreeMachineCluster {
         Ok(serde_json::from_str(&command_output(&mut self.redoubt_command(machine, &words))?).expect("JSON"))
     }
 
-    /// Waits until every group has one segment on each node with all data written so far, and there are two readers.
+    /// Waits until the cluster has two readers, and every protection group has one segment on each node. Each segment
+    /// must have all the data written so far.
     pub fn wait_until_healthy(&self, machine: usize) {
         let mut tails = BTreeMap::new();
         retry_until_ok("six copies", || {

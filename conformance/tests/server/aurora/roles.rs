@@ -27,7 +27,8 @@ const ADMINISTRATION_CASES: &[(&str, &str)] = &[
       CREATE EVENT TRIGGER note ON ddl_command_start EXECUTE FUNCTION note(); CREATE EXTENSION sslinfo", ""),
 ];
 
-/// Statements that must be denied to the administrator, and to a role to which it has granted everything it can.
+/// Statements that must be denied to the administrator. They must also be denied to a role that has received every
+/// privilege the administrator can grant.
 const FORBIDDEN_STATEMENTS: &[&str] = &[
     "SELECT pg_read_file('postgresql.conf')",
     "SELECT pg_ls_dir('.')",

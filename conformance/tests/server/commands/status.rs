@@ -137,8 +137,8 @@ fn commands_return_when_the_router_hangs() {
     assert!(code == Some(1) && said.contains("does not answer"), "{said}");
 }
 
-/// Fails over to each of `writers` in turn and runs the commands. Then checks that `stop` shuts down cleanly, by
-/// promoting a standby.
+/// Fails over to each of `writers` in turn, and runs maintenance commands after each failover. Then calls `stop`. To
+/// check that the shutdown was clean, it promotes a standby, which must succeed.
 fn stop_after_failovers(writers: &[u16], stop: impl FnOnce(&Shell, Server)) {
     let shell = Shell::new();
     let server = shell.start("data", OPTIONS_WITH_ROUTER);

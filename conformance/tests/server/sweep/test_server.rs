@@ -15,7 +15,7 @@ const AVAILABLE_KB: u64 = 32 << 10;
 const ALLOWED_OVERSHOOT_KB: u64 = 32 << 10;
 /// The amount beyond the memory limit at which the server's allocations fail.
 const HARD_CAP_KB: u64 = 2 << 20;
-/// The wall-clock time, as a multiple of its allowed CPU time, after which a waiting statement is cancelled.
+/// A statement that is waiting is cancelled once its wall-clock time reaches this multiple of its allowed CPU time.
 const WAIT_FACTOR: u32 = 20;
 /// The CPU time that a statement may use after a cancel.
 const STOP_CPU_LIMIT: Duration = Duration::from_secs(1);

@@ -22,8 +22,8 @@ const SHAPES_SQL: &str = "
 const SHAPE_PAIRS_FROM_CLAUSE: &str = "FROM shapes a JOIN shapes b ON a.place = b.place AND a.id <> b.id";
 
 /// A query that selects one reference system, with the center of its area, for each EPSG combination of projection
-/// method and datum. System 5520 is excluded because its center is outside the areas of its datum's shifts: PROJ then
-/// applies no shift, while Redoubt applies the first.
+/// method and datum. System 5520 is excluded, because none of its datum's shifts covers its center. In that case PROJ
+/// applies no shift, while Redoubt applies the datum's first shift.
 const SAMPLE_SYSTEMS_QUERY: &str = "
     SELECT '(' || min(p.code) || ',' || ((west_lon + east_lon) / 2) || ',' || ((south_lat + north_lat) / 2) || ')'
     FROM projected_crs p JOIN conversion_table c ON (c.auth_name, c.code) = (conversion_auth_name, conversion_code)

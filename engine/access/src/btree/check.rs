@@ -1,8 +1,8 @@
 //! Verifies a whole index concurrently with writers, as PostgreSQL's amcheck does, and counts its pages.
 //!
-//! Nodes are copied one at a time. A node's links and bounds describe other nodes only until it changes, so an
-//! inconsistency between two nodes is corruption only if the node that was copied first is still unchanged. The
-//! caller's snapshot prevents blocks from being reused.
+//! Nodes are copied one at a time, so a writer may change one node before the next is copied. If two copies are
+//! inconsistent, that proves corruption only if the node that was copied first is still unchanged. The caller's
+//! snapshot prevents blocks from being reused.
 
 use redoubt_buffer::{Access, BlockNo, ReadAhead};
 use redoubt_error::PgResult;

@@ -18,8 +18,8 @@ pub(super) const LEAF_EDIT_MTR_BYTES: usize = 2 * PAGE_BYTES;
 /// The minimum number of possibly dead index entries for which it is worth checking their heap rows and modifying their
 /// leaf.
 pub(super) const MIN_DEAD_CANDIDATES: usize = 8;
-/// The free space that cleanup must leave on a full leaf, beyond the space for the new entry. With less, the leaf is
-/// split, since it would soon be full again.
+/// The free space that a full leaf must have after dead entries are deleted and duplicates merged, beyond the space for
+/// the new entry. With less, the leaf is split, since it would soon be full again.
 const MIN_EXTRA_FREE_BYTES: usize = 256;
 /// The number of rows to sample when deciding whether to check all rows of an [`ItemClass`] on a leaf.
 const SAMPLE_ROWS_PER_CLASS: usize = 8;
@@ -47,8 +47,8 @@ impl ItemClass {
     }
 }
 
-/// The number of vacuum passes that had completed when some index entries were read. As long as it equals the tree's
-/// current count, the TIDs in those entries have not been reused for other rows (README, rule 8).
+/// The number of vacuum passes that had completed when some index entries were read. Until another pass completes, the
+/// TIDs in those entries cannot be reused for other rows (`btree/README.md`, rule 8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct VacuumCycle(u64);
 
@@ -102,8 +102,8 @@ impl BTree {
         if has_room() { Ok(()) } else { self.split(leaf.block, key, wanted) }
     }
 
-    /// Deletes a leaf's dead entries of one class, but only if `sample` contains a dead row, which keeps the work
-    /// proportional to the gain. Returns false if the sample has no dead row.
+    /// Deletes a leaf's dead entries of one [`ItemClass`]. Checks the rows in `sample` first, and returns false without
+    /// deleting if none of them is dead. That avoids checking many rows for little gain.
     fn delete_bottom_up(
         &self,
         leaf: &FoundNode,

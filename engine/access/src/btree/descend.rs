@@ -36,8 +36,8 @@ impl BTree {
     }
 
     /// Returns the leaf that holds the last entry below `key`, if there is such an entry, and that leaf's lower bound
-    /// (`None` for the first leaf). If `key` is `None`, returns the last leaf. All other entries below `key` are below
-    /// the returned bound.
+    /// (`None` for the first leaf). If `key` is `None`, returns the last leaf. On all other leaves, any entry below
+    /// `key` is also below the returned bound.
     pub(super) fn find_leaf_before(&self, key: Option<&[u8]>) -> PgResult<(FoundNode, Option<Vec<u8>>)> {
         let mut bound = Vec::new();
         let found = self.descend(0, |node, page| {

@@ -25,8 +25,8 @@ const MAX_HINTS: usize = 1 << 21;
 const CELLS_PER_KEY: usize = 8;
 const HASH_TAG_MASK: u64 = 0xffff << 48;
 
-/// A table of position hints, indexed by key hash. Each cell holds 16 more bits of the hash, a block number and a slot.
-/// Zero marks an empty cell.
+/// A table of hints at the positions of index entries. A key's hash selects the cell. Each cell holds 16 other bits of
+/// that hash, and the entry's block number and slot. Zero marks an empty cell.
 #[derive(Clone, Default)]
 pub(crate) struct LookupHints(Arc<[AtomicU64]>);
 

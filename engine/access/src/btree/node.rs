@@ -21,11 +21,12 @@ use crate::btree::corruption_error;
 use crate::btree::item::{LeafItem, first_full_key, single_tid};
 
 pub(super) const SPECIAL_BYTES: usize = 16;
-/// The size of an inner node's special area. It omits the deleting transaction, because inner nodes are never deleted.
+/// The size of an inner node's special area. Unlike a leaf's, it has no field for the deleting transaction, because
+/// inner nodes are never deleted.
 ///
-/// By omitting that field and the lower bound of its first child, an inner node fits three children with maximum-size
-/// bounds. If it fit only two, every split could propagate to the root. Inner nodes written in format 3 still have the
-/// field and the bound.
+/// An inner node also omits the lower bound of its first child. Both savings let it fit three children with
+/// maximum-size bounds. If it fit only two, every split could propagate to the root. Inner nodes written in on-disk
+/// format 3 still have the field and the bound.
 const INNER_SPECIAL_BYTES: usize = 8;
 /// The size of the child block number that precedes the bound in an inner item.
 pub(super) const CHILD_BYTES: usize = 4;
@@ -129,8 +130,8 @@ impl<'a> Node<'a> {
         self.flags() & FLAG_INCOMPLETE_SPLIT != 0
     }
 
-    /// Returns the next transaction ID at the time of the node's deletion. Transactions with this ID or a higher one
-    /// cannot have seen the node in the tree.
+    /// Returns the transaction ID that was next to be assigned when the node was deleted. Transactions with this ID or
+    /// a higher one cannot have seen the node in the tree.
     pub(super) fn deletion_xid(self) -> Xid {
         Xid::new(u64_at(self.page.special(), 8))
     }

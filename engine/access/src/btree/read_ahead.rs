@@ -56,8 +56,8 @@ impl IndexPrefetcher {
         self.0.first().is_some_and(|first| self.0.len() >= 4 * ReadAhead::max_window(first.tree.pool()))
     }
 
-    /// Fetches the pages that are needed to find other pages, then starts fetching the final pages without waiting for
-    /// them. The caller must not hold a latch.
+    /// Runs the queued searches down their trees, waiting for the index pages on the way. Then starts fetching the
+    /// pages at which the searches end, without waiting for those. The caller must not hold a latch.
     pub fn start(self) {
         let mut lookups = self.0;
         let Some(pool) = lookups.first().map(|first| first.tree.pool().clone()) else { return };

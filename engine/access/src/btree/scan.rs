@@ -162,11 +162,13 @@ pub struct BTreeScan {
     state: ScanState,
     /// Overrides [`BATCH_ENTRY_LIMIT`] for the next batch only.
     next_batch_entries: usize,
-    /// The number of further entries without a visible row that the scan skips before it checks for dead rows again.
+    /// How many more entries without a visible row the scan ignores before it resumes checking whether such rows are
+    /// dead.
     dead_check_backoff: usize,
     /// The number of consecutive checks for dead rows that found too few to delete their index entries.
     failed_dead_checks: u32,
-    /// The head (stored prefix) of the long keys that the scan read most recently since it started moving forward.
+    /// The head (the prefix stored in the tree) of the last group of long keys that the scan has read. Only keys read
+    /// since the scan started moving forward count.
     last_long_key_head: Vec<u8>,
     /// Counts the right links followed since the scan started moving forward.
     cycle_detector: CycleDetector,
@@ -249,7 +251,8 @@ impl BTreeScan {
         self.batch.omits_keys = omits;
     }
 
-    /// Limits the next batch to about `entries` entries. Reading more than that costs another descent.
+    /// Limits the scan's next batch (the entries that it copies from one leaf) to about `entries` entries. Reading more
+    /// than that costs another descent from the root.
     #[inline]
     pub fn limit_next_batch(&mut self, entries: usize) {
         self.next_batch_entries = entries.clamp(1, BATCH_ENTRY_LIMIT);
@@ -346,8 +349,8 @@ impl BTreeScan {
         self.report_earlier_invisible_row(heap, 0)
     }
 
-    /// Like [`BTreeScan::report_invisible_row`], for the entry that is `before` positions before the current one and
-    /// was skipped by [`BTreeScan::advance_in_batch`].
+    /// Like [`BTreeScan::report_invisible_row`], but for an earlier entry that [`BTreeScan::advance_in_batch`] skipped.
+    /// `before` is that entry's distance from the current one.
     ///
     /// # Errors
     /// Same as [`BTreeScan::next`].

@@ -77,8 +77,8 @@ impl KnownDeadRows {
 }
 
 impl BTree {
-    /// Inserts an entry unless another live row of `heap` has the same key. If an in-progress transaction decides
-    /// whether such a row is live, waits for it to end.
+    /// Inserts an entry unless another live row of `heap` has the same key. If such a row's liveness depends on an
+    /// in-progress transaction, waits for that transaction to end.
     ///
     /// # Errors
     /// Same as [`BTree::insert`]; also a deadlock, `lock_timeout` or an interrupt while waiting.
@@ -160,8 +160,8 @@ impl BTree {
         }
     }
 
-    /// Returns a live row with this key, other than `except`. If an in-progress transaction decides whether such a row
-    /// is live, waits for it to end.
+    /// Returns a live row with this key, other than `except`. If such a row's liveness depends on an in-progress
+    /// transaction, waits for that transaction to end.
     ///
     /// # Errors
     /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
@@ -236,8 +236,9 @@ impl BTree {
         Ok(None)
     }
 
-    /// Whether `tid`, read from an index entry during vacuum cycle `cycle`, still refers to the same row. Vacuum may
-    /// have freed the TID for reuse since then (README, rules 7 and 8).
+    /// Whether `tid` still refers to the same row as when it was read from an index entry. `cycle` is the number of
+    /// vacuum passes completed at that time. Vacuum may have freed the TID for reuse since then (`btree/README.md`,
+    /// rules 7 and 8).
     fn is_same_row(&self, key: &[u8], tid: Tid, cycle: VacuumCycle) -> PgResult<bool> {
         Ok(self.vacuum_cycle() == cycle || self.tids_for_key(key)?.contains(&tid))
     }

@@ -13,8 +13,8 @@ use rustc_hash::FxBuildHasher;
 const MAX_CACHED_VALUES: usize = 64;
 /// The size limit of the cache, not counting the most recent entry.
 const MAX_CACHE_BYTES: usize = 1 << 20;
-/// The size of the largest value whose compressed form is cached. Before a cached form is reused, it is decompressed to
-/// compare it with the value, which for a larger value could exceed the memory limit.
+/// The size of the largest value whose compressed form is cached. Reusing a cached form requires decompressing it, to
+/// compare it with the value. For a larger value, that could exceed the memory limit.
 const MAX_VALUE_BYTES: usize = 1 << 20;
 
 thread_local! {

@@ -1,8 +1,8 @@
 //! Insertion, which descends to the leaf with the lowest penalty for the new key.
 //!
-//! If every key on the path already covers the new key and the leaf has enough free space, only the leaf is modified,
-//! and such insertions run concurrently. All other insertions run one at a time, each in a single mini-transaction that
-//! spans the nodes from the leaf up to the highest one that changes (`split.rs`).
+//! If every key on the path already covers the new key and the leaf has enough free space, only the leaf is modified.
+//! Such insertions run concurrently. All other insertions run one at a time. Each uses a single mini-transaction for
+//! the leaf and all ancestors that change (`split.rs`).
 
 use redoubt_buffer::{BlockNo, PinnedPage, blocking};
 use redoubt_error::{PgError, PgResult, code};

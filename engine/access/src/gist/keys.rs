@@ -108,8 +108,8 @@ pub(super) fn union_of_two_keys(columns: &GistColumns, a: &[u8], b: &[u8]) -> Ve
     out
 }
 
-/// Whether `stored` is a shorter, less precise form of a row's `key`, such as older releases wrote. Any search that
-/// matches `key` also matches such a form.
+/// Whether `stored` is a shorter, less precise form of a row's `key`. Older releases wrote such forms. Any search that
+/// matches `key` also matches the less precise form.
 pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> bool {
     let widens = |class: &dyn GistClass, stored: Option<&[u8]>, own: Option<&[u8]>| match (stored, own) {
         (Some(stored), Some(own)) if stored.len() < own.len() && own.starts_with(stored) => {
@@ -140,8 +140,8 @@ pub(super) fn union_of_keys<'k>(columns: &GistColumns, keys: impl Iterator<Item 
     out
 }
 
-/// Whether inserting the key `added` into the subtree with key `a` has a lower penalty than inserting it into the
-/// subtree with key `b`. The columns are compared in order.
+/// Whether subtree key `a` gives a lower penalty than subtree key `b` for inserting the key `added`. The penalties are
+/// compared column by column, in order.
 pub(super) fn has_lower_penalty(columns: &GistColumns, a: &[u8], b: &[u8], added: &[u8]) -> bool {
     for ((class, added), (a, b)) in
         columns.iter().zip(key_columns(added)).zip(key_columns(a).zip(key_columns(b)))

@@ -36,8 +36,8 @@ pub(super) struct NodeHeader {
     pub(super) right: BlockNo,
     pub(super) level: u16,
     pub(super) flags: u16,
-    /// An LSN greater than the one that the parent's page had before this node's last split (PostgreSQL's NSN). It lets
-    /// a search detect a concurrent split.
+    /// The node's split LSN (PostgreSQL's NSN). Each split of the node sets it above the LSN that the parent's page had
+    /// until then. It lets a search detect that the node was split after the search read the parent.
     pub(super) split_lsn: u64,
     /// The next transaction ID at the time of the node's deletion.
     pub(super) deletion_xid: Xid,

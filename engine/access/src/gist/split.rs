@@ -46,7 +46,8 @@ impl NodeChange {
 }
 
 impl Gist {
-    /// Inserts an item, widening keys and splitting nodes as needed. The caller must hold the structure lock.
+    /// Inserts an item, widening keys and splitting nodes as needed. The caller must hold the tree's `structure_lock`,
+    /// which serializes changes to inner nodes.
     pub(super) fn insert_with_structure_lock(
         &self,
         columns: &GistColumns,
@@ -137,8 +138,8 @@ fn new_block_count_below_level(changes: &[NodeChange], height: usize) -> usize {
 }
 
 /// Plans the changes needed to insert an item: one per node on the path, from the leaf up to the highest node that
-/// changes. If `numbers` has too few block numbers, placeholders are used, and the plan is good only for counting
-/// blocks.
+/// changes. `numbers` has the block numbers for new nodes. If there are too few, placeholders are used, and the plan is
+/// good only for counting the blocks needed.
 fn plan_changes(
     columns: &GistColumns,
     mtr: &Mtr<'_>,
@@ -194,8 +195,8 @@ fn total_item_bytes(items: &[Vec<u8>]) -> usize {
     items.iter().map(|item| item.len() + SLOT_BYTES).sum()
 }
 
-/// Fails if `items` do not fit on a node. The entry size limit does not bound inner keys, because each of their columns
-/// is as long as the longest in the subtree.
+/// Fails if `items` do not fit on a node. Inner keys can exceed the size limit of an entry, because each column of an
+/// inner key is as long as that column's longest value in the subtree.
 pub(super) fn check_items_fit(items: &[Vec<u8>]) -> PgResult<()> {
     if total_item_bytes(items) > NODE_CAPACITY_BYTES {
         return Err(PgError::new(

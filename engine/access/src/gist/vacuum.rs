@@ -91,8 +91,9 @@ impl Gist {
         Ok(left as u64)
     }
 
-    /// Unlinks those of the given leaves that are still empty, and returns how many. Insertions may split nodes between
-    /// the visits to two parents; leaves that move to a new parent remain until the next vacuum.
+    /// Unlinks those of the given leaves that are still empty, and returns how many. Their parents are processed one at
+    /// a time, and an insertion may split a node in between. A leaf that thereby gets a new parent remains until the
+    /// next vacuum.
     fn delete_leaves(&self, empty: &HashSet<BlockNo>) -> PgResult<u32> {
         let mut deleted = 0;
         let mut inner = vec![ROOT_BLOCK];
@@ -123,7 +124,7 @@ impl Gist {
     }
 
     /// Unlinks one leaf. Returns false if it is no longer empty or is its parent's only child. The caller must hold the
-    /// structure lock.
+    /// tree's `structure_lock`, which serializes changes to inner nodes.
     fn delete_leaf(&self, parent: BlockNo, leaf: BlockNo) -> PgResult<bool> {
         let (leaf_pin, parent_pin) = (self.pin(leaf)?, self.pin(parent)?);
         let deletion_xid = self.txns.next_xid();

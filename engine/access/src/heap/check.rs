@@ -17,8 +17,8 @@ use crate::value::{TAG_COMPRESSED, TAG_EXTERNAL, ValueReader};
 
 /// Options for verifying a table.
 pub struct HeapCheckOptions<'a> {
-    /// Column values are checked only in rows visible to this snapshot. In other rows they may have been removed, or
-    /// belong to columns whose creation was rolled back.
+    /// Column values are checked only in rows visible to this snapshot. In other rows, a value may have been removed,
+    /// or may belong to a column whose creation was rolled back.
     pub snapshot: &'a Snapshot,
     /// The number of columns in the table.
     pub column_count: usize,

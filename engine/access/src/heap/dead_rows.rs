@@ -2,8 +2,8 @@
 
 use crate::tuple::Tid;
 
-/// The minimum average number of dead rows per block range in the lookup directory of [`DeadRows`], which bounds the
-/// directory's memory.
+/// The minimum average number of dead rows per block range in the lookup directory of [`DeadRows`]. The directory has
+/// one entry per range, so this minimum bounds its memory.
 const ROWS_PER_RANGE: usize = 16;
 
 /// The sorted TIDs of dead rows. To speed up lookups, a directory records where each of a series of equal-sized block

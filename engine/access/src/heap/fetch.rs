@@ -232,8 +232,8 @@ impl Heap {
         Ok(())
     }
 
-    /// Returns the version of a row that is visible to `snapshot`. The row must have been found at `tid`, directly or
-    /// through an index entry, by an earlier snapshot that is still held.
+    /// Returns the version of a row that is visible to `snapshot`. The caller must have found the row at `tid`,
+    /// directly or through an index entry, and must still hold the earlier snapshot that it used for that.
     ///
     /// # Errors
     /// Returns any error from the volume.

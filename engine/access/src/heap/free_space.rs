@@ -1,8 +1,9 @@
 //! The free-space map: one byte per block, in units of 32 bytes, as in PostgreSQL.
 //!
-//! The map is kept in memory and is only a hint, so callers must check the page itself. Free space recorded by an
-//! insertion is found only by searches in the same group of blocks. Vacuum also updates the maximum of each group, so
-//! that all searches find the space that it freed, and saves the map to a fork for the next writer instance.
+//! The map is kept in memory and is only a hint, so callers must check the page itself. Consecutive blocks form groups,
+//! each with a stored maximum of its free space. Insertions do not update that maximum, so the space that they record
+//! is found only by searches within the group. Vacuum does update it, so that all searches find the freed space. Vacuum
+//! also saves the map to a fork for the next writer instance.
 
 use parking_lot::Mutex;
 use redoubt_buffer::{BlockNo, Fork, RelKey, kinds};

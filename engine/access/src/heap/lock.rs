@@ -140,8 +140,9 @@ impl Heap {
     }
 
     /// Follows the update chain from a row version that the current transaction has itself updated or deleted. Returns
-    /// [`TmResult::SelfModified`] with the command that created the newest version, which may be later than the command
-    /// that replaced the first one, or [`TmResult::Deleted`] if the chain ends in a deletion.
+    /// [`TmResult::Deleted`] if the chain ends in a deletion. Otherwise returns [`TmResult::SelfModified`] with the
+    /// command that created the newest version. That command may be later than the one that replaced the starting
+    /// version.
     fn follow_current_txn_updates(&self, txn: &Txn, mut at: Tid, buf: &mut FetchBuf) -> PgResult<TmResult> {
         while self.fetch_without_detoasting(at, buf)? {
             let stamps = buf.tuple().mvcc_header();

@@ -44,8 +44,8 @@ pub(super) enum AttemptFailure {
     /// The caller must wait for these transactions to end.
     Busy(Vec<Xid>),
     /// These transactions hold conflicting locks on a later version of the row. The caller must wait for them without
-    /// joining the row's wait queue, because transactions in that queue may be waiting for a longer-lived lock on this
-    /// version.
+    /// joining the row's wait queue. The transactions in that queue may be waiting for another lock, on this version,
+    /// that is held for longer.
     LaterVersionBusy(Vec<Xid>),
     /// The operation cannot succeed, for the given reason.
     Permanent(TmResult),

@@ -32,9 +32,9 @@ use crate::value::{TAG_COMPRESSED, TAG_EXTERNAL, compressed};
 
 pub(super) const TOAST_POINTER_BYTES: usize = 11;
 const NEXT_CHUNK_TID_BYTES: usize = 6;
-/// The number of data bytes in a TOAST chunk. A chunk is smaller than a page by one free-space category (32 bytes). The
-/// free-space map rounds down, so it would otherwise never report even an empty page as having enough space for a
-/// chunk.
+/// The number of data bytes in a TOAST chunk. A chunk is 32 bytes smaller than the space on a page, because the
+/// free-space map rounds down to multiples of 32. With larger chunks, the map would report even an empty page as too
+/// full.
 const TOAST_CHUNK_BYTES: usize = MAX_TUPLE_BYTES - HEADER_BYTES - NEXT_CHUNK_TID_BYTES - BYTES_PER_CATEGORY;
 
 /// A pointer to an out-of-line value: its stored length and its first chunk.

@@ -45,8 +45,9 @@ impl SlotSet {
 /// The maximum MTR space needed to prune one page: one operation of a few bytes per slot.
 pub(super) const PRUNING_MTR_BYTES: usize = 4096;
 
-/// The number of slots on a page for which space for one future row version is reserved after pruning. Pruning and
-/// compaction cost more on a page with many slots, so such a page gets a larger reserve and is pruned less often.
+/// Determines how much space a pruned page reserves for future updates: one row version for every this many slots.
+/// Pruning and compaction cost more on a page with many slots, so such a page gets a larger reserve and is pruned less
+/// often.
 const SLOTS_PER_RESERVED_VERSION: u16 = 40;
 /// The maximum space that is kept free for future HOT updates after a page is pruned, as a percentage of the page.
 pub(super) const MAX_HOT_RESERVE_PERCENT: u8 = 3;
@@ -173,8 +174,8 @@ impl PrunePlan {
     }
 }
 
-/// Returns the space that should stay free on a page that was pruned for a version of `len` bytes, so that the next
-/// updates need not prune again.
+/// Returns the space that should stay free on a page after it was pruned to fit a new row version of `len` bytes. This
+/// reserve saves the next updates from pruning again.
 pub(super) fn hot_reserve_bytes(page: &Page, len: usize) -> usize {
     let most_versions = MAX_HOT_RESERVE_BYTES / len;
     len * usize::from(page.slot_count() / SLOTS_PER_RESERVED_VERSION).min(most_versions)

@@ -12,13 +12,13 @@ use crate::heap::page::tuple;
 use crate::heap::{Heap, InsertBuffer, InsertOptions};
 use crate::tuple::{Tid, TupleRef, XMAX_OFFSET, copy_header, detach_from_chain, encode_xmax_fields, mask};
 
-/// The maximum number of updates that a table rewrite tracks while only one of their two row versions has been copied.
-/// That many take 17 MB. Further updates are not linked and look like deletions, so a transaction that tries to follow
-/// one fails with `40001`.
+/// The maximum number of updates for which a table rewrite has copied one row version and is still waiting for the
+/// other. Tracking that many takes 17 MB. The versions of further updates are not linked, so the updates look like
+/// deletions. A transaction that tries to follow one fails with `40001`.
 const MAX_UNRESOLVED_LINKS: usize = 400_000;
 
-/// The old or the new row version of an update, which has been copied while the other has not yet. Holds its TID in the
-/// new storage.
+/// One of the two row versions of an update, when a table rewrite has copied it but not yet the other. Holds the TID of
+/// the copy in the new storage.
 enum UnpairedVersion {
     OldVersion { tid: Tid, changes_key: bool },
     NewVersion(Tid),

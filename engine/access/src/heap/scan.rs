@@ -54,8 +54,8 @@ pub struct HeapScan {
     position: isize,
     read_ahead: ScanReadAhead,
     filtered_pages: Option<FilteredPageWindow>,
-    /// The rows that replace those of the current block if a storage node has pre-aggregated it, one for each element
-    /// of `visible_slots`.
+    /// If a storage node has pre-aggregated the current block, the generated rows that the scan returns instead of the
+    /// real ones. There is one for each element of `visible_slots`.
     synthetic_rows: SyntheticRows,
     /// The direction in which all rows have been returned, if any.
     exhausted_direction: Option<Direction>,

@@ -20,8 +20,9 @@ pub(super) struct SyntheticRows {
 }
 
 impl SyntheticRows {
-    /// If the page holds pre-aggregated groups, generates the rows for the groups in the one-based `slots`, and repeats
-    /// each slot once per row.
+    /// Generates rows from a page that a storage node has pre-aggregated, and does nothing for other pages. Each of the
+    /// one-based `slots` holds one aggregated group. It is repeated in `slots` once for each row generated from that
+    /// group.
     pub(super) fn load(&mut self, page: &Page, slots: &mut Vec<u16>) -> PgResult<()> {
         self.bytes.clear();
         self.rows.clear();

@@ -179,8 +179,9 @@ impl<'a> RowToaster<'a> {
         Ok(())
     }
 
-    /// Compresses the value at index `at`, reusing earlier work where possible: the replaced row version's stored form
-    /// if the value is unchanged, or else the cached compressed form in which the value was read.
+    /// Compresses the value at index `at`, reusing earlier work where possible. If an update leaves the value
+    /// unchanged, this reuses its stored form from the old row version. Otherwise it looks in the thread's cache of
+    /// compressed values that were read recently.
     fn compress(&mut self, at: usize, method: Option<char>) -> PgResult<()> {
         let (value, old) = (&*self.values[at], self.old_values.get(at).copied().unwrap_or_default());
         let is_longer = StoredToastPointer::decode(old).is_some_and(|reference| reference.len > value.len());

@@ -234,9 +234,9 @@ impl UpdateState<'_> {
         Ok(Some(HeapUpdateResult { result: TmResult::Ok, tid, is_hot }))
     }
 
-    /// Whether a COPY that is running in this backend has inserted rows on this page, which means that the update comes
-    /// from one of its triggers. If slots were freed on such a page, COPY would reuse them and store later input lines
-    /// before earlier ones.
+    /// Whether a COPY that is running in this backend has inserted rows on this page. If so, the current update comes
+    /// from one of the COPY's triggers, and must not free slots on the page. COPY would reuse them, and so store later
+    /// input lines before earlier ones.
     fn is_being_loaded_by_copy(&self, page: &Page) -> bool {
         let copy = self.txn.backend().progress.read_if_running(Command::Copy);
         copy.is_some_and(|(table, _)| table == self.heap.table_id().relation)

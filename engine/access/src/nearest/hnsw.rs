@@ -39,7 +39,7 @@ pub(super) type RemovalSet = FxHashSet<u64>;
 #[derive(Default)]
 pub(crate) struct GraphLocks {
     /// The nodes that vacuum is removing. Insertions hold this lock in shared mode. It is held exclusively to add an
-    /// entry point or to change the set.
+    /// entry point (a node at which searches start) or to change this set of nodes.
     nodes_being_removed: RwLock<Arc<RemovalSet>>,
     /// Held while a node is created or a row is added to it.
     node_locks: [Mutex<()>; 32],

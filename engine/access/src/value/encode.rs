@@ -12,8 +12,8 @@ pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 /// Returns the stored form of a value, or `None` if it cannot be stored or is longer than `max_bytes`. Running out of
-/// memory also gives `None`, so `max_bytes` should be only a few thousand: a value that runs out of memory is then too
-/// long anyway.
+/// memory also gives `None`. Keep `max_bytes` to a few thousand, so that this hides no error: a value large enough to
+/// exhaust memory is then too long anyway.
 pub fn encode_if_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     redoubt_functions::interrupts::hold_interrupts(|| encode(datum, &mut bytes)).ok()?;

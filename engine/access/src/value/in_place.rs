@@ -1,4 +1,5 @@
-//! Fast paths for decoding a value into the datum of the previous row's column, and for skipping values.
+//! Fast paths for skipping values, and for decoding a value into an existing datum (that of the same column in the
+//! previous row).
 //!
 //! Functions that are not inlined get a copy of the cursor, so that the caller's cursor can stay in registers.
 

@@ -135,7 +135,7 @@ impl Analyzer<'_> {
     }
 
     /// Selects a candidate by assuming that the arguments of unknown type have the same type as the other arguments.
-    /// Applies only if those all have one type.
+    /// Applies only if all arguments of known type have one type.
     fn select_assuming_same_type<T>(
         &self,
         inputs: &[Oid],
@@ -158,9 +158,9 @@ impl Analyzer<'_> {
     }
 
     /// Selects the `vector` overload if the other candidates differ from it only by taking `halfvec` or `sparsevec`.
-    /// PostgreSQL has no such step. It keeps calls working that were unambiguous in earlier releases, which lacked
-    /// those overloads. Making `vector` a preferred type instead would leave it without a common type with the other
-    /// two.
+    /// PostgreSQL has no such step. Earlier Redoubt releases lacked those two overloads, and calls that were
+    /// unambiguous then must keep working. Making `vector` a preferred type is no alternative, because it would then
+    /// have no common type with `halfvec` or `sparsevec`.
     fn prefer_vector_overload<T>(&self, candidates: &[Candidate<T>]) -> PgResult<Option<usize>> {
         let name = |oid: Oid| self.type_info(oid).map(|info| info.extension.map(|code| code.name));
         let mut fitting = Vec::new();

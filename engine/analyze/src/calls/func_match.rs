@@ -111,8 +111,8 @@ fn match_named_arguments(
     complete.then_some(order)
 }
 
-/// Determines how a call is printed. Defaults are expanded in the tree, so a call that uses them records which
-/// parameters were written.
+/// Determines how a call is printed. The analyzed tree contains default arguments as if they were written. For a call
+/// that uses defaults, the result therefore records which arguments were really written.
 pub(crate) fn call_form(call: &redoubt_sql::tree::FuncCall, found: &FunctionMatch) -> CallForm {
     match &found.arg_index_by_param {
         Some(order) => {

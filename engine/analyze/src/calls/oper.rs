@@ -145,8 +145,8 @@ impl Analyzer<'_> {
 
     /// Builds an operator call for syntax that cannot schema-qualify the operator: NULLIF, IS DISTINCT FROM, CASE,
     /// USING and row comparisons. It differs from [`Analyzer::make_op`] only when the search path is just `pg_catalog`,
-    /// as it is while a dump is restored. The operator for an extension's type is then looked up in that type's schema;
-    /// otherwise `citext`, for example, would be compared as `text`.
+    /// as during the restore of a dump. The operator for an extension's type is then looked up in that type's schema.
+    /// Without that lookup, `citext` would be compared as `text`, for example.
     pub(crate) fn make_implied_op(
         &mut self,
         name: &OpName,

@@ -89,8 +89,8 @@ fn forbidding_clause(expr_kind: ParseExprKind, call_kind: CallKind) -> Option<&'
 }
 
 impl Analyzer<'_> {
-    /// Fails if this kind of call is not allowed in the clause that is being analyzed in the query `up` levels above
-    /// the current one.
+    /// Fails if this kind of call is not allowed in the clause being analyzed. The clause is that of the query `up`
+    /// levels above the current one.
     pub(crate) fn check_call_allowed(&self, call_kind: CallKind, up: usize, position: usize) -> PgResult<()> {
         let level = self.level_up(up);
         let expr_kind = level.expr_kind.unwrap_or(ParseExprKind::Other);
@@ -158,8 +158,8 @@ impl Analyzer<'_> {
         Ok(keys)
     }
 
-    /// Finds the aggregate argument that an ORDER BY key inside the call refers to. The argument must equal the key,
-    /// with or without the implicit cast that the call added to it.
+    /// Finds the aggregate argument that an ORDER BY key inside the aggregate call refers to. The argument must equal
+    /// the key. An implicit cast that was added to the argument may be ignored in that comparison.
     fn find_argument_for_sort_key<'e>(
         &mut self,
         call: &ast::FuncCall,

@@ -37,7 +37,8 @@ enum CteLookup {
     Analyzed(usize),
     /// The CTE currently being analyzed.
     Current,
-    /// A later CTE of the WITH RECURSIVE, with its index among the pending ones.
+    /// A CTE that comes later in the WITH RECURSIVE clause and is not analyzed yet. Holds its index among the
+    /// unanalyzed CTEs.
     Pending(usize),
     /// A CTE that is still being analyzed and references the current one, so the two are mutually recursive. Holds its
     /// source position.
@@ -259,8 +260,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Whether `before` is the default collation and `after` has the same sort order. A recursive term may change a
-    /// column's collation in this way, because views created by the first release depend on it.
+    /// Whether `before` is the default collation and `after` has the same sort order. A recursive term is allowed to
+    /// change a column's collation in this way, because views created by Redoubt's first release depend on that.
     fn is_default_with_same_order(&self, before: u32, after: u32) -> PgResult<bool> {
         use redoubt_functions::collation::{DEFAULT_OID, ordering_collator};
         Ok(before == DEFAULT_OID

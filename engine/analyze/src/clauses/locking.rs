@@ -103,8 +103,9 @@ fn lock_all_entries(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
     Ok(())
 }
 
-/// Marks a range-table entry for row locking. For a subquery, the clause is pushed down to all its tables. The subquery
-/// is marked too, so that the planner may lock its rows at this level, after the joins and the sort.
+/// Marks a range-table entry for row locking. For a subquery, the locking clause is pushed down to all its tables. The
+/// subquery is marked too, so that the planner may instead lock its rows in the enclosing query, after that query's
+/// joins and sort.
 fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<()> {
     let entry = &mut query.rtable[rt];
     if entry.perms_relid != 0 {

@@ -161,8 +161,8 @@ pub(crate) fn sync_old_and_new_columns(query: &mut Query) {
     }
 }
 
-/// Maps a relation's columns to expressions over the table that replaced it as the statement's target, through a view
-/// or a rule.
+/// Maps a relation's columns to expressions over another table. It is used when a view or a rule has redirected a
+/// statement from that relation to the table.
 pub(crate) struct ReturningColumnMap<'a> {
     pub columns: &'a [Expr],
     pub row_type: ColumnType,
@@ -170,8 +170,8 @@ pub(crate) struct ReturningColumnMap<'a> {
 }
 
 impl ReturningColumnMap<'_> {
-    /// Rewrites a reference to a column of the original relation's OLD or NEW, so that it reads the new target's OLD or
-    /// NEW. `row` is the range-table index of the latter.
+    /// Rewrites a RETURNING reference to OLD or NEW after a view or rule has changed the statement's target. The
+    /// reference then reads the OLD or NEW entry of the new target, whose range-table index is `row`.
     pub(crate) fn substitute(&self, node: &mut Expr, depth: usize, row: usize) {
         let Expr::Var(var) = node else { return };
         var.rt = row;

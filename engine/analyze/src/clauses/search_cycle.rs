@@ -1,5 +1,5 @@
-//! SEARCH and CYCLE of a recursive query. Both terms are wrapped in queries that compute the added columns, so the
-//! planner sees plain recursion.
+//! The SEARCH and CYCLE clauses of a recursive query. The non-recursive and the recursive term are each wrapped in a
+//! query that computes the columns that these clauses add. The planner then sees plain recursion.
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::names::scope::make_var;
@@ -257,8 +257,8 @@ fn name_search_cycle_columns(term: &mut RangeTblEntry, added: &[SearchCycleColum
     }
 }
 
-/// Wraps one term of a recursive CTE in a query that adds the SEARCH and CYCLE columns. `recursive` is the CTE's name
-/// for the recursive term, and `None` for the non-recursive one.
+/// Wraps one term of a recursive CTE in a query that adds the SEARCH and CYCLE columns. For the recursive term,
+/// `recursive` holds the CTE's name. For the non-recursive term, it is `None`.
 fn add_columns_to_term(
     entry: &mut RangeTblEntry,
     added: &[SearchCycleColumn],

@@ -267,8 +267,8 @@ pub fn index_column_name(raw: &ast::Expr, value: &Expr) -> Option<Arc<str>> {
     derive_column_name(raw, value).map(|(name, _)| name)
 }
 
-/// Derives an output column name from an expression. The flag is true for a strong name, such as that of a column or
-/// function, and false for a fallback that a name from an enclosing expression may override.
+/// Derives an output column name from an expression. The returned flag is true for a strong name, such as that of a
+/// column or function. It is false for a fallback name, which an enclosing expression may override.
 fn derive_column_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
     let strong = |name: &str| Some((Arc::from(name), true));
     match raw {

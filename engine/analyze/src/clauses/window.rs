@@ -15,8 +15,8 @@ use redoubt_sql::tree as ast;
 const IN_RANGE_SUPPORT_NUMBER: i16 = 3;
 
 impl Analyzer<'_> {
-    /// Returns the index of the window that an OVER clause refers to. Inline definitions are appended to those of the
-    /// WINDOW clause; equal ones are merged once all are known.
+    /// Returns the index of the window that an OVER clause refers to. A definition written inside OVER is appended to
+    /// those of the WINDOW clause. Equal definitions are merged later, once all are known.
     pub(crate) fn register_window_func(
         &mut self,
         spec: &ast::WindowSpec,
@@ -46,8 +46,9 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Redirects ORDER BY keys that repeat a window call in the select list to that output column, as DISTINCT
-    /// requires. Window definitions can be compared only after they are analyzed.
+    /// Finds the ORDER BY keys that repeat a window call of the select list, and makes each refer to that output
+    /// column. DISTINCT requires this. It is a separate step because window definitions can be compared only after they
+    /// are analyzed.
     pub(crate) fn match_sort_keys_to_window_calls(
         &mut self,
         sort: &mut [SortGroup],

@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// The join column names visible at the current print position, for one query level.
 #[derive(Default)]
 pub(super) struct JoinNames {
-    /// The columns of each aliased join that does not enclose the current position.
+    /// The columns of each aliased join, except for the joins that enclose the part of the query being printed.
     aliased_joins: Vec<AliasedJoin>,
     /// The columns that an unqualified name can refer to. Empty if the query has no columns merged by JOIN ... USING.
     unqualified_columns: JoinColumns,
@@ -127,8 +127,8 @@ impl Printer<'_> {
         })
     }
 
-    /// Whether `expr` is the cast to the common type of a column merged by JOIN ... USING. Nothing in the SQL text
-    /// would imply that cast, so it must be printed.
+    /// Whether `expr` casts one side of a JOIN ... USING column to the common type of both sides. Nothing in the SQL
+    /// text would imply that cast, so it must be printed.
     pub(super) fn is_merged_column_cast(&self, expr: &Expr) -> bool {
         implicit_cast_operand(expr).is_some()
             && self.scopes.iter().rev().enumerate().any(|(levels_up, scope)| {

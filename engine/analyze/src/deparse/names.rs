@@ -200,8 +200,8 @@ impl Printer<'_> {
     }
 }
 
-/// Returns the column names of a range-table entry. Duplicate names get numeric suffixes if the query references one of
-/// those columns, which is possible through `*`.
+/// Returns the column names of a range-table entry. If several columns share a name and the query references one of
+/// them, the duplicates get numeric suffixes. A query can reference such a column through `*`.
 fn entry_column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
     let names = &query.rtable[rt].column_names;
     let mut seen = HashSet::new();

@@ -255,8 +255,8 @@ impl Printer<'_> {
         }
     }
 
-    /// Prints a sort or grouping key as a column number or an expression. Used for a column merged by JOIN ... USING,
-    /// whose name cannot be qualified, when that name would resolve to something else.
+    /// Prints a sort or grouping key as a column number or an expression. Used for a column merged by JOIN ... USING if
+    /// its bare name would resolve to something else. The name of such a column cannot be qualified.
     fn print_key_without_name(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let target = &query.target_list[key.target];
         if target.junk {

@@ -65,8 +65,8 @@ pub fn analyze_column_default(
     context.into_analyzer().column_default(table, attno)
 }
 
-/// Builds the default that a column with no DEFAULT clause inherits from its type: a domain's default, or a NULL that
-/// is checked against the domain's constraints. `None` means NULL.
+/// Builds the default of a column that has no DEFAULT clause, from the column's type. This is a domain's default, or
+/// else a NULL that is checked against the domain's constraints. `None` means NULL.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.

@@ -19,8 +19,8 @@ impl Call {
     }
 }
 
-/// The implementation to attach to a call so that the planner can constant-fold it. This way a constant document is
-/// parsed only once.
+/// Returns the implementation of an SQL/JSON function, if the planner should be able to constant-fold its calls.
+/// Folding means that a constant JSON document is parsed only once.
 pub(crate) fn foldable_function(name: &str) -> Option<ScalarFn> {
     redoubt_functions::builtin(name).filter(|_| name == sql_json::FORMAT_FN_NAME)
 }

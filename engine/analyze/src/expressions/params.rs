@@ -52,7 +52,8 @@ impl Params {
     }
 
     /// Makes a name that matches both a column and a variable resolve to the column, instead of being reported as
-    /// ambiguous. Used for queries in utility statements, where earlier releases did not substitute variables.
+    /// ambiguous. Used for queries inside utility statements. Earlier Redoubt releases did not substitute variables
+    /// there, so such a name meant the column.
     pub fn prefer_columns_on_conflict(mut self) -> Params {
         if let Some(names) =
             self.names.as_mut().filter(|names| names.conflict_resolution == NameConflict::Error)

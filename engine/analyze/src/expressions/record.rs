@@ -11,8 +11,8 @@ use std::sync::Arc;
 /// Field names and types.
 pub(crate) type FieldList = Vec<(Arc<str>, ColumnType)>;
 
-/// Locates the query that contains an expression. It consists of one of the analyzer's query levels and a possibly
-/// empty chain of already analyzed subqueries nested in it, innermost last.
+/// Locates the query that contains an expression. A location starts at one of the query levels still being analyzed.
+/// From there it follows a possibly empty chain of nested, already analyzed subqueries, innermost last.
 #[derive(Clone)]
 struct QueryLocation<'q> {
     queries: Vec<&'q Query>,

@@ -11,8 +11,9 @@ pub enum AttributeKind {
     WholeRow,
     /// A system column, produced by a table scan.
     System,
-    /// A pseudo-column that is true in every row of its relation, and NULL where an outer join has no matching row. No
-    /// scan produces it, and only an `Expr::Placeholder` reads it.
+    /// A pseudo-column that is true in every row of its relation, and NULL where an outer join has no matching row. It
+    /// is not stored in any table. Only an `Expr::Placeholder` (a subquery's computed column below an outer join) reads
+    /// it.
     Presence,
 }
 

@@ -15,8 +15,8 @@ const REDOUBT_RECEIVED_LSN_OID: Oid = 8973;
 const STAR_COLUMN_COUNT: usize = 10;
 const SERVER_ID_COLUMN: usize = 0;
 const DURABLE_LSN_COLUMN: usize = 2;
-/// The columns of Aurora's `aurora_replica_status()` that are not in the function's result row here, with the source of
-/// each one's value.
+/// The columns that Aurora's `aurora_replica_status()` has but Redoubt's result row lacks, each with the source of its
+/// value.
 const HIDDEN_COLUMNS: [(&str, HiddenColumnSource); 15] = [
     ("active_txns", HiddenColumnSource::Null(types::INT8)),
     ("cur_replay_latency_in_usec", HiddenColumnSource::Null(types::INT8)),
@@ -38,7 +38,8 @@ const HIDDEN_COLUMNS: [(&str, HiddenColumnSource); 15] = [
 enum HiddenColumnSource {
     /// A copy of the row's column with this index.
     SameAs(usize),
-    /// The LSN received by the row's instance, which is available only on that instance.
+    /// The LSN that the instance described by the row has received. The value is available only in a query that runs on
+    /// that instance.
     ReceivedLsn,
     /// A value that is not measured: a NULL of this type.
     Null(Oid),
@@ -76,8 +77,8 @@ impl Analyzer<'_> {
         }))
     }
 
-    /// The level and item index of the innermost visible `aurora_replica_status()` call. `None` if that level has
-    /// several.
+    /// Finds the innermost visible FROM item that calls `aurora_replica_status()`, and returns its query level and
+    /// namespace item index. Returns `None` if that level has several such items.
     fn find_replica_status_item(&self) -> Option<(usize, usize)> {
         for up in 0..self.levels.len() {
             let scope = &self.level_up(up).scope;

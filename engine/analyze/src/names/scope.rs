@@ -23,9 +23,11 @@ pub(crate) struct Scope {
     pub later_cte_names: Vec<Arc<str>>,
     /// CTEs of a WITH RECURSIVE that are already visible but not yet analyzed.
     pub pending_ctes: Vec<ast::Cte>,
-    /// Stack of this level's possibly recursive CTEs under analysis. Each one is referenced by the one before it.
+    /// The stack of this level's WITH RECURSIVE queries that are being analyzed. Each query is referenced by the one
+    /// before it.
     pub recursive_ctes: Vec<crate::clauses::cte::RecursiveCteState>,
-    /// Whether this level is the body of a possibly recursive CTE, so that its set operation has a recursive term.
+    /// Whether this query level is the body of a WITH RECURSIVE query and is a UNION. If so, the UNION may have a
+    /// recursive term.
     pub is_recursive_cte_body: bool,
     /// The enclosing construct that forbids a recursive reference here, if any.
     pub recursion_forbidden_by: Option<&'static str>,

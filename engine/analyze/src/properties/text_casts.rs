@@ -83,8 +83,9 @@ fn collect_io_steps(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, IoSte
     halves
 }
 
-/// Returns the text input and output conversions that a call may perform internally. Used for a function that is not
-/// declared immutable, but was accepted in a stored expression because its body is immutable.
+/// Returns the text input and output conversions that a call may perform internally. This matters for functions that
+/// stored expressions may use although they are not declared immutable. Such a function is accepted because its body is
+/// immutable.
 fn io_steps_in_call(call: &Call) -> impl Iterator<Item = (Oid, IoStep)> {
     let args = call.args.iter().map(|arg| (arg.ty().type_oid, IoStep::Output));
     args.chain([(call.ty.type_oid, IoStep::Input)])
@@ -114,8 +115,8 @@ fn is_declared_immutable(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult
     }
 }
 
-/// Whether a type's text input or output is mutable and forbidden in stored expressions. No types can be added to this
-/// list, because existing dumps must still load.
+/// Whether a type's text input or output is mutable and forbidden in stored expressions. The list of forbidden types
+/// must not grow, because existing dumps must still load.
 fn is_forbidden_io_step(type_oid: Oid, half: IoStep) -> bool {
     match type_oid {
         DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | MONEY | RECORD | REGCLASS | REGPROC | REGTYPE => true,

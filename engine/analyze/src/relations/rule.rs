@@ -1,5 +1,5 @@
-//! Analyzed rules. OLD and NEW are the two range-table entries of a query level that encloses the rule's actions and
-//! holds its condition. The actions have not been processed by `rewrite.rs`.
+//! Analyzed rules. A rule has an outer query level, which holds its condition and has OLD and NEW as its two
+//! range-table entries. The rule's actions are nested in that level. They have not been processed by `rewrite.rs`.
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, Perms, Query, RteKind};
@@ -224,8 +224,9 @@ fn old_or_new_matcher(row: usize, above: usize) -> impl FnMut(&Expr, usize) -> b
     move |node, depth| matches!(node, Expr::Var(var) if var.rt == row && var.levels_up == depth + above)
 }
 
-/// Returns the part of a rule action that is joined to the triggering statement: the SELECT of an INSERT ... SELECT, or
-/// else the action itself. Also returns how many query levels below OLD and NEW it is.
+/// Returns the part of a rule action that is joined to the statement that fires the rule. This is the SELECT of an
+/// INSERT ... SELECT, or else the action itself. Also returns how many query levels that part lies below the level of
+/// OLD and NEW.
 fn query_to_join(action: &Query) -> (&Query, usize) {
     match insert_select_index(action).map(|rt| &action.rtable[rt].kind) {
         Some(RteKind::Subquery(select)) => (select, 2),

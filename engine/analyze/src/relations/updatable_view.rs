@@ -159,8 +159,8 @@ impl Analyzer<'_> {
         Ok(assignments)
     }
 
-    /// Prepares a query for INSTEAD OF triggers. The view's query supplies the rows, each as a whole-row value in a
-    /// trailing junk column, and a new entry represents the rows that the triggers return.
+    /// Prepares a statement on a view for the view's INSTEAD OF triggers. The view's query supplies the rows, each as a
+    /// whole-row value in a trailing junk column. A new range-table entry represents the rows that the triggers return.
     pub(crate) fn prepare_instead_triggers(&mut self, query: &mut Query, view: &Relation) -> PgResult<()> {
         let result = query.rtable.len();
         let rt =
@@ -298,8 +298,8 @@ impl ViewMapping {
     }
 }
 
-/// Sets the privileges that the view's owner needs on the base relation: those that the statement needs on the view,
-/// plus read access to the columns that the view reads.
+/// Sets the privileges that a view's owner needs on its base relation. These are the privileges that the statement
+/// needs on the view, plus read access to the columns that the view reads.
 fn set_base_privileges(query: &mut Query, view_rt: usize, step: &ViewMapping) {
     let view = &query.rtable[view_rt];
     let changed = [&view.modified_columns, &view.also_updated]
@@ -342,8 +342,8 @@ pub(crate) fn substitute_view_column(
     false
 }
 
-/// Redirects references from one range-table entry to another. Their positions are cleared, because they refer to the
-/// view's text and not the statement's.
+/// Redirects column references from one range-table entry to another. Their source positions are cleared, because those
+/// point into the view's text and not the statement's.
 pub(crate) fn change_var_rt(expr: &mut Expr, from: usize, to: usize) {
     visit::rewrite(expr, 0, &mut |node, depth| {
         if let Expr::Var(var) = node

@@ -17,7 +17,8 @@ pub(crate) const PG_CATALOG_NAMESPACE: Oid = 11;
 
 impl Analyzer<'_> {
     /// Adds a view to the range table as a subquery. The current user's privileges are checked on the view itself. The
-    /// view owner's are checked on the relations that it reads, unless it has `security_invoker`.
+    /// view owner's privileges are checked on the relations that the view reads, unless the view has
+    /// `security_invoker`.
     pub(crate) fn expand_view_in_from(
         &mut self,
         view: &Relation,

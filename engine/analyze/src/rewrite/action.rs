@@ -34,8 +34,8 @@ impl OldNewReplacements {
         condition
     }
 
-    /// Replaces `node` if it is a reference to OLD or NEW. `above` is the number of query levels from the query being
-    /// walked, which holds the statement's tables, up to the level of OLD and NEW.
+    /// Replaces `node` if it is a reference to a rule's OLD or NEW. The query being walked holds the tables of the
+    /// statement that fired the rule. OLD and NEW are `above` query levels above that query.
     fn replace_reference(&self, node: &mut Expr, depth: usize, above: usize) -> bool {
         let Expr::Var(var) = node else { return true };
         if var.levels_up != depth + above {
@@ -282,9 +282,9 @@ fn mark_lateral(host: &mut Query) {
     }
 }
 
-/// Rewrites the statement's RETURNING list using the rule action's RETURNING list, which has a value for each column of
-/// the rule's relation. `versions` are the statement's OLD and NEW entries, which are redirected to the action's
-/// target.
+/// Rewrites the RETURNING list of a statement that fires a rule. The new values come from the RETURNING list of the
+/// rule's action, which has one for each column of the rule's relation. `versions` are the range-table entries for the
+/// statement's OLD and NEW. They are redirected to the action's target.
 fn rewrite_returning(
     mut returning: Vec<TargetEntry>,
     versions: Vec<(usize, RangeTblEntry)>,

@@ -75,7 +75,8 @@ pub enum RecordFields {
     TableRow,
 }
 
-/// The name of the call that represents a transition table. No real function can have this name.
+/// The function name of the pseudo-call by which a trigger's transition table is represented in FROM. No real function
+/// can have this name.
 const TRANSITION_TABLE_CALL_NAME: &str = "";
 
 impl Expr {

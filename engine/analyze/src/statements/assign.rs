@@ -155,8 +155,8 @@ impl Analyzer<'_> {
             .map_err(crate::relations::view::without_position)
     }
 
-    /// Returns the default that a column with no DEFAULT clause inherits from its type: the default of the domain or
-    /// base type, or a NULL that is checked against the domain's constraints.
+    /// Returns the default of a column that has no DEFAULT clause, from the column's type. This is the default of the
+    /// domain or base type, or else a NULL that is checked against the domain's constraints.
     pub(crate) fn type_default(&mut self, attribute: &Attribute) -> PgResult<Option<Expr>> {
         let info = self.type_info(attribute.type_oid)?;
         if info.representation_type != 0 {

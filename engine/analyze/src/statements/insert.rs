@@ -334,8 +334,8 @@ impl Analyzer<'_> {
         self.values_rows_mut(rt).iter().all(|row| matches!(row[column], Expr::SetToDefault(_)))
     }
 
-    /// Replaces DEFAULT in a column of VALUES with the column's default (`rewriteValuesRTE`), or with NULL if the
-    /// column is `unused`.
+    /// Replaces DEFAULT in a column of VALUES with the column's default (`rewriteValuesRTE`). If `unused` is set,
+    /// DEFAULT becomes NULL instead.
     pub(crate) fn fill_defaults(
         &mut self,
         relation: &Relation,

@@ -1,7 +1,8 @@
 //! UNION, INTERSECT and EXCEPT (PostgreSQL's transformSetOperationStmt).
 //!
-//! All leaves of a tree have the result's column types. Where a leaf's types differ, the cast is put in the leaf,
-//! around it, or around a whole inner operation, so that the executor never has to cast.
+//! Every leaf query of a set operation is made to return the result's column types, so that the executor never has to
+//! cast. A necessary cast is put inside the leaf, in a query around the leaf, or in a query around a whole nested set
+//! operation.
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::clauses::target::TargetList;

@@ -4,9 +4,9 @@
 //! ({QUERY :targetList ({TARGETENTRY :resno 1 :resorigtbl 16385 :resorigcol 2 :resjunk false}) :tree 1 query ...})
 //! ```
 //!
-//! No function reports which table column a view's column comes from, so tools such as PostgREST extract that from
-//! PostgreSQL's node syntax. They split the text at its punctuation, for every rule of a view. They see Redoubt's tree
-//! as one unknown field.
+//! No SQL function reports which table column a view's column comes from. Tools such as PostgREST therefore extract
+//! that from PostgreSQL's node syntax, which the wrapper imitates. They split the text of each of a view's rules at its
+//! punctuation, and see Redoubt's own tree as one unknown field.
 
 use crate::query::TargetEntry;
 use std::sync::Arc;

@@ -2,7 +2,8 @@
 //! views their current queries.
 //!
 //! A name that equals the relation's or column's catalog name is stored empty, so that it follows a rename. An alias is
-//! preserved. So is a name used in USING, which the deparser then prints as a column alias, as PostgreSQL does.
+//! preserved. A column name in JOIN ... USING is preserved too. After a rename, the deparser prints that name as a
+//! column alias, as PostgreSQL does.
 
 use super::codec::{Node, Reader, StoredFields, Writer};
 use crate::analyzer::Analyzer;
@@ -378,8 +379,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Updates the columns of functions in FROM to the current fields of their composite result types. For each
-    /// function that gained columns, returns the attribute number after which they were inserted, and their count.
+    /// Updates the columns of functions in FROM to the current fields of their composite result types. Returns one
+    /// entry for each function that gained columns: the attribute number that the new columns follow, and their count.
     fn restore_function_columns(
         &self,
         entry: &mut RangeTblEntry,
@@ -476,8 +477,9 @@ fn make_locking_clause(alias: &Arc<str>, strength: LockStrength, wait: LockWait)
     }
 }
 
-/// Rewrites whole-row references to a ROWS FROM or WITH ORDINALITY item, so that they omit the fields that its
-/// functions gained after the query was stored. Such rows have no named type.
+/// Rewrites whole-row references to a ROWS FROM or WITH ORDINALITY item in a stored query. The item's functions may
+/// have gained result fields since the query was stored, and the rewritten references omit those fields. Such rows have
+/// no named type.
 fn preserve_whole_row_fields(query: &mut Query, rt: usize, grown: &[(i16, i16)]) {
     let entry = &query.rtable[rt];
     let is_new = |attno: i16| grown.iter().any(|(last, added)| (last + 1..=last + added).contains(&attno));

@@ -2,8 +2,8 @@
 //! explicit collations are an immediate error. Two different column collations make the result indeterminate, which is
 //! an error only where a collation is needed.
 //!
-//! A node stores only its resulting collation. When inputs conflict, the derivation is recovered by inspecting their
-//! subexpressions.
+//! A node stores only its resulting collation, not where that came from. When inputs conflict, their subexpressions are
+//! inspected to find out.
 
 use crate::analyzer::Analyzer;
 use crate::clauses::target::first_matching_position;

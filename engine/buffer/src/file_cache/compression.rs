@@ -4,7 +4,8 @@ use parking_lot::Mutex;
 use redoubt_page::PAGE_BYTES;
 use zstd::bulk::Compressor;
 
-/// The zstd compression level. It is the fastest one that also shortens text and digits that do not repeat.
+/// The zstd compression level. It is the fastest level that can compress text and digits even if they contain no
+/// repeated sequences.
 const ZSTD_LEVEL: i32 = 1;
 
 /// Idle compression contexts. They are pooled because a context per thread would cost 200 kB for every session that

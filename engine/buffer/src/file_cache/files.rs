@@ -1,9 +1,11 @@
-//! The file cache's two files: one of whole pages, and one with a *patch* per page that turns it into a later version.
+//! The file cache's two files. One holds whole pages. The other holds a *patch* per page, which turns the stored page
+//! into a later version.
 //!
 //! A block of either file is divided into one, two or four slots. A page that has a block to itself is stored
-//! uncompressed. Any other page is stored as a length (u16) followed by the compressed, sealed page. A patch has the
-//! same form, and is compressed by LZ4 with the stored page as its dictionary. A patch's slot is an eighth of the size
-//! of its page's slot, so small changes all over the cache make the kernel write only an eighth of the cache's size.
+//! uncompressed. Any other page is checksummed and compressed, and stored after its length (u16). A patch has the same
+//! form, and is compressed by LZ4 with the stored page as its dictionary. A patch's slot is an eighth of the size of
+//! its page's slot. So even if every cached page changes a little, the kernel writes only an eighth of the cache's
+//! size.
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
@@ -28,8 +30,9 @@ const LENGTH_BYTES: usize = size_of::<u16>();
 
 type ReadFn = fn(&File, &mut [u8], u64) -> io::Result<()>;
 
-/// The location of a page in the file cache, which is the same in the page file and the patch file. The three low bits
-/// hold the number of slots in the block plus the slot's index in the block. The other bits hold the block number.
+/// The location of a page in the file cache. It is the same in the page file and the patch file. A file block is
+/// divided into 1, 2 or 4 slots. The three low bits hold the sum of that slot count and this slot's index in the block.
+/// The other bits hold the block number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CacheSlot(NonZeroU64);
 

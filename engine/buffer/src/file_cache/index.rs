@@ -180,8 +180,8 @@ impl Index {
         }
     }
 
-    /// Allocates a block. It takes a free one, else a new one, else it evicts one that was not read since the clock
-    /// hand last passed it.
+    /// Allocates a block of the file cache, preferring a free block and then a never-used one. Failing both, it evicts
+    /// a block that has not been read since the clock hand last passed it.
     fn take_free_block(&mut self) -> Option<usize> {
         if self.free_blocks.is_empty() && self.blocks.len() < self.capacity_blocks {
             self.clock_hand = self.blocks.len();

@@ -1,5 +1,5 @@
-//! Pages that a clone inherits from its source. The clone's storage has no earlier version of such a page, so its first
-//! record must be a full page image.
+//! Pages that a clone inherits from its source volume. The clone's storage has no earlier version of such a page, so
+//! the first record that the clone logs for the page must be a full page image.
 
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Op, PAGE_BYTES, PageId};

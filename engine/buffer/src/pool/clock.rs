@@ -104,8 +104,8 @@ impl Slot {
         }
     }
 
-    /// Updates the usage count if the page was read through its unlatched copy, since such reads bypass the slot. Only
-    /// frequently read pages have such a copy.
+    /// Updates the page's usage count if threads have read its unlatched copy, since such reads do not update the count
+    /// themselves. An unlatched copy is an immutable copy that only frequently read pages have.
     pub(super) fn count_unlatched_reads(&self) {
         if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_read_flag()) {
             self.was_accessed.store(true, Ordering::Relaxed);

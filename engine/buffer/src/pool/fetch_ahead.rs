@@ -1,7 +1,8 @@
 //! Prefetching of pages that will be needed soon.
 //!
-//! Starting a prefetch sends the requests. It is completed by the first thread that needs one of its pages, or else by
-//! the pool's background thread, because a fetch that is never completed would hold back the read floor forever.
+//! Starting a prefetch sends the requests. The first thread that needs one of its pages completes it. If no thread
+//! does, the pool's background thread completes it. Otherwise the fetch would forever hold back the read floor, the
+//! lowest LSN at which the pool may still read pages.
 
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
@@ -23,7 +24,8 @@ pub(super) type CompletionThread = OnceLock<Option<Sender<Arc<InFlightFetch>>>>;
 
 /// A batch of pages that are registered as being fetched, and have been requested from storage.
 pub(super) struct Batch {
-    /// The pages' IDs, each with whether a reader's log replay buffers the page's records during the fetch.
+    /// The IDs of the pages. Each has a flag that is set on a reader instance if replay is buffering the page's records
+    /// until the fetch ends.
     ids: Vec<(PageId, bool)>,
     read_point: ReadPoint,
     access: Access,

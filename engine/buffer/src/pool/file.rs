@@ -43,9 +43,10 @@ impl BufferPool {
         table.slot_by_page.contains_key(&id) || table.fetches_in_flight.contains_key(&id)
     }
 
-    /// Keeps the saved file cache entries that are current, removes the others, and returns the number kept.
-    /// `is_current` must account for all records appended before the file cache was set. A page with a later record is
-    /// either in memory, or replaced its entry when it was evicted.
+    /// Checks the file cache entries that an earlier process saved. Keeps those that are current, removes the others,
+    /// and returns the number kept. `is_current` must account for all records appended before the file cache was
+    /// attached to the pool. Later records do not matter: a page that they changed is either in memory, or replaced its
+    /// saved entry when it was evicted.
     pub fn verify_file_cache(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
         self.inner.file_cache.get().map_or(0, |cache| cache.verify_saved_entries(is_current))
     }
@@ -64,8 +65,8 @@ impl BufferPool {
         (vdl, self.file_cached_pages().into_iter().filter_map(current).collect())
     }
 
-    /// Returns the file cache's runs of free blocks that have grown since the last call, so that holes can be punched
-    /// there. Punching a hole in a block that is in use again only costs a cache miss.
+    /// Returns the file cache's ranges of free blocks that have grown since the last call, so that the caller can punch
+    /// holes there. If a block is reused before its hole is punched, the only cost is a cache miss.
     pub fn take_free_file_blocks(&self) -> Vec<Range<u64>> {
         self.inner.file_cache.get().map(FileCache::take_freed_ranges).unwrap_or_default()
     }

@@ -14,8 +14,8 @@ use crate::latch::{PinnedPage, WriteLatch};
 #[derive(Default)]
 pub(super) struct Replay {
     is_enabled: AtomicBool,
-    /// The replay state machine. It is locked while records are applied and while a page is added to the pool (README,
-    /// rule 7).
+    /// The replay state machine. It is locked while records are applied and while a page is added to the pool (rule 7
+    /// in this crate's `README.md`).
     pub(super) core: Mutex<ReaderCore>,
     /// The LSN up to which records have been applied to the pages in memory. Snapshots may be behind it.
     applied_lsn: AtomicU64,
@@ -60,7 +60,7 @@ impl BufferPool {
         self.inner.replay.visibility_map_changes.load(Ordering::SeqCst)
     }
 
-    /// Applies the writer's records up to `vdl`. `observe` is called with them before any page is read as of `vdl`.
+    /// Applies the writer's records up to `vdl`. Passes the records to `observe` before any page is read as of `vdl`.
     ///
     /// # Errors
     /// `XX001` if the records are out of sequence or cannot be applied. The pool must not be used afterwards.

@@ -23,9 +23,9 @@ pub fn backtrack_start_lsn(control: &Page) -> PgResult<Option<Lsn>> {
 
 /// Records the state of a backtrack (an in-place rewind of the volume) in an image of the control page.
 ///
-/// It stores whether the backtrack is in progress, and that any page below `touched_pages` may have been written even
-/// though its extent counts as unused again. It also sets the new-branch flag, so that the new timeline starts with the
-/// same record.
+/// `origin` is the LSN at which the backtrack started, or `None` if it is no longer in progress. Any page below
+/// `touched_pages` is recorded as possibly written, even if its extent counts as unused again. This also sets
+/// `ControlRegister::NewBranch`, so that the same record starts the new timeline.
 ///
 /// # Panics
 /// If the page is not a control page.

@@ -28,11 +28,12 @@ pub(super) const FIRST_UNUSED_EXTENT_OFFSET: usize = 56;
 pub(super) const FREE_HEAD_OFFSET: usize = 64;
 const REGISTERS_OFFSET: usize = 72;
 const REGISTER_COUNT: usize = 8;
-/// The offset of the count of commits for which reader instances must take locks. It uses the space of register 1.
+/// The offset of a counter on the control page. A commit increments it if reader instances must take locks to replay
+/// that commit. It occupies index 1 of the [`ControlRegister`] array, so no variant may use that index.
 const COMMITS_WITH_LOCKS_OFFSET: usize = REGISTERS_OFFSET + 8;
 pub(super) const NEW_BRANCH_OFFSET: usize = REGISTERS_OFFSET + ControlRegister::NewBranch as usize * 8;
-/// The offset of the LSN at which an unfinished in-place rewind (a backtrack) started. It and the next field use the
-/// space of registers 6 and 7.
+/// The offset of the LSN at which an unfinished in-place rewind (a backtrack) started. This field and the next occupy
+/// indexes 6 and 7 of the [`ControlRegister`] array, so no variant may use those indexes.
 pub(super) const BACKTRACK_START_OFFSET: usize = REGISTERS_OFFSET + 6 * 8;
 pub(super) const WRITTEN_PAGE_LIMIT_OFFSET: usize = REGISTERS_OFFSET + 7 * 8;
 const SPECIAL_BYTES: usize = REGISTERS_OFFSET + REGISTER_COUNT * 8;
@@ -53,8 +54,8 @@ pub enum ReservedLimit {
 pub enum ControlRegister {
     /// The version of the bootstrap data that the catalog was created from, or 0 while bootstrap is incomplete.
     CatalogVersion = 0,
-    /// A flag that is 1 after a new timeline has begun, until a writer has marked the replication slots as branched and
-    /// suspended the subscriptions.
+    /// A flag that is 1 after a new timeline has begun. A writer clears it once it has suspended the subscriptions, and
+    /// recorded in the replication slots that the volume's history has branched.
     NewBranch = 2,
     /// A checksum of the bootstrap data that the catalogs were last compared with, or 0 if they never were.
     BootstrapChecksum = 3,

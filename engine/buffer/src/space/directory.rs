@@ -50,8 +50,8 @@ impl Entry {
         self.creating_xid
     }
 
-    /// Returns the transactions that created or dropped this fork and whose outcome is not applied yet, each paired
-    /// with `key`.
+    /// Returns the transactions that created or dropped this fork, if their commit or abort has not been applied to
+    /// this directory entry yet. Each is paired with `key`.
     fn pending_transactions(&self, key: RelKey) -> impl Iterator<Item = (u64, RelKey)> + use<> {
         [self.creating_xid, self.dropping_xid].into_iter().filter(|xid| *xid != 0).map(move |xid| (xid, key))
     }
@@ -69,8 +69,8 @@ pub(super) struct Directory {
     page_positions: FxHashMap<PageId, usize>,
     /// The indexes of the directory pages that may have free space for an entry.
     pages_with_free_space: BTreeSet<usize>,
-    /// The transactions that created or dropped a fork and whose outcome is not applied yet, each paired with the
-    /// fork's key.
+    /// The transactions that created or dropped a fork, and whose commit or abort has not been applied to the directory
+    /// yet. Each is paired with the fork's key.
     pending_transactions: BTreeSet<(u64, RelKey)>,
     /// The relations whose main forks were removed since the last call of [`Directory::take_removed_relations`].
     removed_relations: Vec<RelNode>,

@@ -66,9 +66,9 @@ impl Space {
         Ok(())
     }
 
-    /// Removes the blocks below `end` from a relation that is never dropped or truncated at its end. Their pages are
-    /// discarded and later reused for new blocks, so a concurrent reader must be able to tell from a page's content
-    /// which block it is.
+    /// Removes the blocks below `end` from a relation. The relation must never be dropped, or truncated at its end. The
+    /// removed blocks' pages are discarded and later reused for new blocks. So code that reads concurrently must be
+    /// able to tell from a page's content which block it holds.
     ///
     /// # Errors
     /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
@@ -91,7 +91,8 @@ impl Space {
         Ok(())
     }
 
-    /// Discards blocks and patches the root page. The caller commits the returned MTR.
+    /// Discards the contents of `blocks`, and writes `bytes` at `offset` in the relation's root page. The caller
+    /// commits the returned MTR.
     fn discard_blocks(
         &self,
         relation: &Relation,

@@ -21,8 +21,9 @@ use crate::space::{BlockNo, EXTENT_PAGES, Space, corrupt_page_error};
 /// Extent numbers that one page of the free list holds.
 pub(super) const EXTENTS_PER_FREE_LIST_PAGE: u16 = FANOUT as u16;
 
-/// A flag in a free list entry, set if the extent's pages have been discarded. The same flag in a list page's next
-/// pointer refers to the rest of the extent that contains the list page.
+/// A flag in a free list entry, set if the extent's pages have been discarded so that storage can reclaim them. A free
+/// list page lies in a free extent itself. If this flag is set in that page's next pointer, the other pages of its
+/// extent have been discarded.
 pub(super) const DISCARDED_FLAG: u64 = NEVER_WRITTEN_FLAG;
 
 /// The control page's state of free extents, cached in memory under the allocator's lock.

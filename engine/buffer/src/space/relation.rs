@@ -28,7 +28,7 @@ pub(super) const SINGLE_INDIRECT_SLOTS: u64 = 32;
 pub(super) const DOUBLE_INDIRECT_SLOTS: u64 = 576;
 pub(super) const FANOUT: u64 = 672;
 
-/// A flag in an extent map entry. It is set if none of the extent's pages had ever been written when it was added to
+/// A flag in an extent map entry. It is set if the extent had only never-written pages at the time when it was added to
 /// the relation.
 pub(super) const NEVER_WRITTEN_FLAG: u64 = 1 << 63;
 
@@ -37,8 +37,8 @@ const FORK_OFFSET: usize = 4;
 pub(super) const NBLOCKS_OFFSET: u16 = 8;
 const HIGH_WATER_OFFSET: usize = 12;
 pub(super) const FIRST_BLOCK_OFFSET: u16 = 16;
-/// The offset in the root page of the count of recycled extents. Those are extents that were truncated from the front
-/// of the relation and reattached at its end. The root's own extent is never recycled.
+/// The offset of the root page's field that counts recycled extents. An extent is recycled when it is truncated from
+/// the front of the relation and reattached at the end. The extent that contains the root page is never recycled.
 pub(super) const RECYCLED_COUNT_OFFSET: u16 = 20;
 pub(super) const ROOT_SPECIAL_BYTES: usize = 32;
 
@@ -53,7 +53,7 @@ pub struct Relation {
     high_water_mark: AtomicU32,
     pub(super) first_block: AtomicU32,
     extents: ExtentTable,
-    /// Held while the relation is extended or truncated (README, rule 5).
+    /// Held while the relation is extended or truncated (rule 5 in this crate's `README.md`).
     pub(super) extension_lock: Mutex<()>,
 }
 

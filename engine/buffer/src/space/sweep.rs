@@ -31,8 +31,9 @@ pub enum TransactionOutcome {
 /// The number of extents that one MTR moves to the free list. Each costs two small operations.
 const EXTENTS_PER_MTR: usize = 128;
 
-/// Frees the relations whose creation aborted or whose drop is visible to all. It goes through their transactions
-/// oldest first, and stops after finding `max_unsettled` whose outcome is still pending.
+/// Frees the relations whose creation aborted or whose drop is visible to all snapshots. Examines the creating and
+/// dropping transactions, oldest first. Stops once it has found `max_unsettled` transactions whose outcome is still
+/// pending.
 pub(super) fn free_dead_relations(
     space: &Space,
     max_unsettled: usize,
@@ -164,8 +165,8 @@ struct ExtentRelease {
     head_page: Option<PinnedPage>,
     /// The extents added to the current head page.
     head_extents: Vec<u64>,
-    /// The page that becomes the free list's new head, and the extents added to it. It is the first page of a freed
-    /// extent, and is only needed if not all extents fit on the current head.
+    /// A new head page for the free list, and the extents to list on it. It is needed only if the freed extents do not
+    /// all fit on the current head page. The new head is the first page of one of those extents.
     new_head: Option<(PinnedPage, Vec<u64>)>,
     old_head: u64,
 }

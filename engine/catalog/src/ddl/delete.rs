@@ -119,9 +119,9 @@ impl Ddl<'_> {
         Ok(search)
     }
 
-    /// Finds, locks and drops the objects and their dependents, except `kept`. While this waits for a lock, the lock's
-    /// holder may add or remove dependents. The search therefore repeats until every object that it finds was already
-    /// in `locked` when the catalogs were read.
+    /// Finds, locks and drops the objects and their dependents. The object `kept` is not dropped. While this function
+    /// waits for a lock, the lock's holder may add or remove dependents. The search therefore repeats on newer catalogs
+    /// until it finds only objects in `locked`, the set that the previous search locked.
     fn drop_with_dependents(
         &self,
         objects: &[ObjectAddress],
@@ -245,8 +245,8 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Returns the object that `object` is an internal part of, which must be dropped in its place. Returns `None` if
-    /// there is no such owner, or if the dependency search reached `object` from that owner.
+    /// If `object` is an internal part of another object, returns that owner, which must be dropped in its place.
+    /// Returns `None` if there is no such owner, or if the dependency search reached `object` from that owner.
     fn owner_to_drop_instead(
         &self,
         object: ObjectAddress,

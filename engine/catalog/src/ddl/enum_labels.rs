@@ -113,8 +113,8 @@ impl Ddl<'_> {
         Ok(self.find::<PgEnum>(index::ENUM_OID, &[Datum::Oid(oid)])?.is_empty())
     }
 
-    /// Chooses the value of a new label that sorts between `neighbours`. `earlier` lists the values of the existing
-    /// labels, oldest first.
+    /// Chooses the sort position and OID of a new enum label that sorts between `neighbours`. `earlier` lists the
+    /// positions and OIDs of the existing labels, oldest first.
     fn choose_enum_value(
         &self,
         neighbours: [Option<EnumValue>; 2],

@@ -81,9 +81,9 @@ impl Ddl<'_> {
         self.change_relation(row.conrelid, |class| class.relhastriggers = true)
     }
 
-    /// Returns the foreign keys that reference a table, in OID order. If the table is a partition, this includes the
-    /// constraints derived for it from foreign keys that reference its parent. It excludes the copies of a foreign key
-    /// in the partitions of a referencing table.
+    /// Returns the foreign keys that reference a table, in OID order. If the table is a partition, the result includes
+    /// the constraints that it derives from foreign keys to its parent. If a referencing table is partitioned, the
+    /// copies of its foreign key in its partitions are excluded.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

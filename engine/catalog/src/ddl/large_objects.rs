@@ -37,8 +37,8 @@ impl CatalogView<'_> {
         Ok(last * CHUNK_BYTES + self.read_chunk(oid, last)?.len() as u64)
     }
 
-    /// Reads up to `length` bytes at offset `start`. `known_size` is a lower bound on the object's size. It is updated,
-    /// so that the size need not be computed again at every hole.
+    /// Reads up to `length` bytes of a large object at offset `start`. `known_size` is a lower bound on the object's
+    /// size. This function updates it, so that the size need not be computed again at every missing or short chunk.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

@@ -1,5 +1,6 @@
-//! TOAST tables and their indexes. Neither has storage of its own: the TOAST table represents its owning table's
-//! overflow fork, and the index represents the links between the chunks in that fork.
+//! TOAST tables and their indexes. Neither has storage of its own. A table keeps its TOASTed values in a separate fork,
+//! the overflow fork. The TOAST table represents that fork in the catalogs, and the index represents the links between
+//! the fork's chunks.
 
 use super::{
     Ddl, DeletionBehavior, DependencyKind, NewColumn, NewIndex, NewIndexColumn, NewRelation, ObjectAddress,

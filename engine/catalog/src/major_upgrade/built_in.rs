@@ -160,8 +160,9 @@ fn is_same_column_value(catalog: &SystemCatalog, at: usize, a: &[Datum], b: &[Da
     compare::eq(catalog.desc.attrs[at].type_oid, &a[at], &b[at])
 }
 
-/// Returns `row` with the columns that differ between the `old` and `new` initial rows updated. A user-modified ACL is
-/// preserved, with any new grantees added.
+/// Upgrades the stored catalog row of a built-in object. `old` and `new` are the row's initial data in the two
+/// PostgreSQL versions. Each column in which they differ takes its value from `new`. An ACL that a user has modified is
+/// kept instead, and gains only the grantees that the new version adds.
 fn merge_row(catalog: &SystemCatalog, mut row: Row, old: &[Datum], new: &[Datum]) -> PgResult<Row> {
     for at in (0..new.len()).filter(|at| !is_same_column_value(catalog, *at, old, new)) {
         if catalog.desc.attrs[at].type_oid != types::ACLITEM_ARRAY

@@ -20,8 +20,9 @@ const COLUMN_REFERENCING_CATALOGS: &[(&str, [&str; 3])] = &[
     ("pg_shdepend", ["classid", "objid", "objsubid"]),
 ];
 
-/// References that block the upgrade if their target changes. Each entry gives a catalog, the class of the object in
-/// its first column, the referenced class, and the referencing columns.
+/// The references from user objects that block a major upgrade if the referenced built-in object changes. Each entry
+/// gives a catalog, the class of the object in that catalog's first column, the referenced class, and the referencing
+/// columns.
 const BLOCKING_REFERENCES: &[(&str, Oid, Oid, &str)] = &[
     ("pg_attribute", class::RELATION, class::TYPE, "atttypid"),
     ("pg_type", class::TYPE, class::TYPE, "typbasetype"),

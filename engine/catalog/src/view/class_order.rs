@@ -24,8 +24,8 @@ pub struct DerivedOrder {
 }
 
 impl CatalogView<'_> {
-    /// Whether a B-tree or hash family's support function 1 is the type's native one, so that the built-in comparison
-    /// or hashing of its values agrees with the family.
+    /// Whether a B-tree or hash operator family uses the type's built-in comparison or hash function as support
+    /// function 1. If so, the built-in comparison or hashing of the type's values agrees with the family.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
@@ -60,8 +60,8 @@ impl CatalogView<'_> {
         Ok((function != 0 && !self.is_native_family(BTREE, family, type_oid)?).then_some(function))
     }
 
-    /// Returns the order of a user-defined B-tree family with a non-native comparison function, if it can be derived
-    /// from the built-in operators that the family reuses.
+    /// For a user-defined B-tree operator family that has its own comparison function, derives the sort order from the
+    /// built-in operators that the family reuses. Returns `None` if that is not possible.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

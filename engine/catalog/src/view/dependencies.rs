@@ -227,8 +227,8 @@ impl<'a> CatalogView<'a> {
         Ok(owner(class.refclassid, class.refobjid, DependencyKind::Extension)?.map(|row| row.refobjid))
     }
 
-    /// Like [`CatalogView::probe`], but records a dependency only on `relation`. For rows whose changes affect plans
-    /// only when the relation's descriptor changes too.
+    /// Like [`CatalogView::probe`], but records a plan dependency only on `relation`. Use it for catalog rows whose
+    /// changes matter to plans only when that relation's descriptor also changes.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

@@ -146,14 +146,14 @@ impl CatalogView<'_> {
         Ok(Some(acl))
     }
 
-    /// Whether `pg_read_all_data` does not apply to a relation. The catalogs that PUBLIC cannot read contain
-    /// superusers' passwords.
+    /// Whether `pg_read_all_data` does not apply to a relation. While `rds_superuser` exists, built-in relations are
+    /// excluded, because the catalogs that PUBLIC cannot read contain superusers' passwords.
     pub(super) fn is_excluded_from_read_all_data(&self, relation: &Relation) -> PgResult<bool> {
         Ok(is_built_in(relation.oid) && self.has_rds_superuser_role()?)
     }
 
-    /// Whether `pg_write_all_data` does not apply to a relation. This includes `cron.job`, whose rows name the role
-    /// that runs each job.
+    /// Whether `pg_write_all_data` does not apply to a relation. While `rds_superuser` exists, built-in relations are
+    /// excluded. So is `cron.job`, because its rows name the role that runs each job.
     pub(super) fn is_excluded_from_write_all_data(&self, relation: &Relation) -> PgResult<bool> {
         let has_jobs = &*relation.name == "job"
             && self.namespace_by_oid(relation.namespace)?.is_some_and(|schema| &*schema.nspname == "cron");

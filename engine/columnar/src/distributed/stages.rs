@@ -30,7 +30,8 @@ enum Placement {
     /// The node runs in whichever task needs its rows, and its subtree is left unchanged.
     Anywhere,
     /// The node runs in every task of its stage, and each task processes a share of the rows. Such a node has several
-    /// partitions, so any node above it that needs all rows together already has a merging node in between.
+    /// partitions. So if an ancestor needs all rows together, the plan already has a node between the two that merges
+    /// the partitions.
     Distributed,
     /// The node runs in a single task, which receives rows from other tasks.
     Gathered,

@@ -1,7 +1,8 @@
 //! The hash set of a subquery's rows for IN.
 //!
-//! A row that is not in the set may still equal a member in all columns where neither is NULL, in which case the result
-//! is NULL. That is also found by hash lookup, in a copy of the members with the same columns set to NULL.
+//! IN returns NULL for a row that is not in the set but equals a member in all columns where neither is NULL. This case
+//! is also detected by a hash lookup. That lookup uses a copy of the set, in which the columns that are NULL in the row
+//! are set to NULL.
 
 use super::{HashSet, SubqueryReader};
 use redoubt_error::PgResult;
@@ -31,8 +32,8 @@ pub(crate) struct InSet {
     others: Members,
     /// The distinct NULL masks of the members.
     nulls: Vec<NullMask>,
-    /// Copies of the members with further columns set to NULL, indexed by NULL mask. Each is built on the first lookup
-    /// of a row with that mask.
+    /// Copies of the set in which additional columns are set to NULL, indexed by the bit mask of those columns. Each
+    /// copy is built on the first lookup of a row that has NULLs in exactly those columns.
     #[serde(skip)]
     blanked: Box<[OnceLock<Members>; 1 << MAX_KEY_COLUMNS]>,
 }

@@ -203,8 +203,8 @@ impl Translator<'_> {
         self.sort_groups(grouped, &order)
     }
 
-    /// Groups by the keys that are in `set`, and also returns the values of `other_sort_keys` from each group's first
-    /// row.
+    /// Translates the aggregation for one grouping set. `set` marks the keys to group by. The output also includes the
+    /// values of `other_sort_keys` from each group's first row.
     fn translate_group_by(
         &mut self,
         id: NodeId,

@@ -229,9 +229,9 @@ impl Translator<'_> {
     }
 }
 
-/// Traces a node's slot back to the scan and column that it comes from, so that a join filter can be applied at that
-/// scan. Returns `None` if dropping a row at the scan could affect rows of this node that have another value in the
-/// slot.
+/// Traces one of a node's output values (`slot`) back to the scan and column that it comes from, so that a join filter
+/// can be applied at that scan. Returns `None` if filtering there is unsafe: dropping a row at the scan could affect
+/// this node's rows that have a different value.
 fn find_source_scan(
     plan: &Plan,
     code: &ProgramMetadata,

@@ -1,5 +1,6 @@
-//! Determines which nodes the row executor may run before their subtree starts (`crate::row_executor_inputs`). It may
-//! have to run them again, so they must have no side effects.
+//! Determines which nodes of an offloaded subtree the row executor may run before the subtree starts
+//! (`crate::row_executor_inputs`). The row executor may have to run these nodes again, so they must have no side
+//! effects.
 
 use super::{TranslateResult, TranslatedNode, Translator, reject};
 use crate::program_exec::OutputColumn;

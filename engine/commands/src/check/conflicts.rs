@@ -11,7 +11,8 @@ use redoubt_exec::{ConflictSearch, ExecContext, ExternalSort, rows_conflict};
 use redoubt_functions::Datum;
 use redoubt_plan::metadata::IndexInfo;
 
-/// The maximum number of rows missing from an exclusion constraint's index that are compared with each other directly.
+/// A limit for checking an exclusion constraint. Rows that are missing from its index must be compared with each other
+/// directly, and at most this many are compared.
 pub(super) const MAX_UNINDEXED_ROWS: usize = 1000;
 
 /// Checks the uniqueness or exclusion constraint of an index. `unindexed` is the sorted list of all rows that an index
@@ -71,8 +72,8 @@ fn find_duplicates(
 }
 
 /// Finds rows that violate an exclusion constraint. Sorting cannot bring conflicting rows together, so the index is
-/// searched for each row. That finds every conflicting pair unless both rows are in `unindexed`; those are compared
-/// directly.
+/// searched for each row. That search misses a conflicting pair only if both rows are in `unindexed`, the rows that the
+/// index may lack. Those rows are compared with each other directly.
 fn find_exclusion_violations(
     rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,

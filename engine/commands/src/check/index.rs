@@ -101,8 +101,9 @@ impl IndexFaults {
         }
     }
 
-    /// Checks an index entry that has no visible row. Usually the row is just dead or too new. On an all-visible page
-    /// the entry counts as dangling, because such a page has no invisible rows and index-only scans rely on that.
+    /// Checks an index entry that has no visible row. Usually the row is just dead or too new. But if the entry points
+    /// to an all-visible heap page, it counts as dangling. Such a page has no invisible rows, and index-only scans rely
+    /// on that.
     fn check_unmatched_entry(
         &mut self,
         rows: &VisibleRows<'_>,
@@ -169,8 +170,8 @@ fn compare_index_with_table(
     Ok(faults)
 }
 
-/// Adjusts the index entries in `found` to match what a search would see. This is needed for index methods in which
-/// comparing the entries' bytes is too strict or too lax.
+/// Adjusts a row's index entries in `found` to match what an index search would see. The entries are later compared
+/// with the expected key byte by byte, which would otherwise be too strict or too lax for some index methods.
 fn normalize_entries(
     ctx: &ExecContext<'_>,
     (index, maker): (&IndexInfo, &mut IndexKeyBuilder),

@@ -59,7 +59,7 @@ pub(super) fn table_from_item(scope: &StatementScope<'_>, table: &Relation) -> P
     Ok(if table.kind == 'r' { format!("ONLY {name}") } else { name })
 }
 
-/// Returns the SQL condition that a row's [`ROW_IDENTITY_SQL`] is one of these values.
+/// Returns the SQL condition that selects the row versions in `identities`, which are values of [`ROW_IDENTITY_SQL`].
 pub(super) fn identity_condition(identities: &[String]) -> String {
     let list = Vec::from_iter(identities.iter().map(|identity| format!("\"{identity}\""))).join(",");
     format!("{ROW_IDENTITY_SQL} OPERATOR(pg_catalog.=) ANY ('{{{list}}}'::pg_catalog.text[])")
@@ -96,8 +96,8 @@ fn survives_deparsing(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<bool> {
     }
 }
 
-/// Returns the SQL that must precede a repair's DELETE so that foreign keys do not cascade it, if any would. The next
-/// check then reports the rows that referenced the deleted ones.
+/// Returns the SQL that must precede a repair's DELETE to keep foreign keys from cascading the deletion. No SQL is
+/// needed if no foreign key would cascade. The next check then reports the rows that referenced the deleted ones.
 pub(super) fn disable_cascades_sql(scope: &StatementScope<'_>, table: &Relation) -> PgResult<String> {
     let mut family =
         Vec::from_iter(scope.catalog().all_inheritors(table.oid)?.into_iter().map(|(oid, _)| oid));
@@ -243,9 +243,9 @@ fn deparse(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<std::sync::Arc<str>>
     canonical_sql(rows.scope, expr, Some(&table_shape(rows.table)))
 }
 
-/// Rewrites the string literals of deparsed SQL in printable ASCII, as `E'...'` where they need escapes. They then mean
-/// the same under any `standard_conforming_strings` and `client_encoding`. A SET in the same query string would take
-/// effect too late for that.
+/// Rewrites the string literals of deparsed SQL in printable ASCII, as `E'...'` where they need escapes. The literals
+/// then mean the same under any `standard_conforming_strings` and `client_encoding`. Setting those two parameters in
+/// the same query string would not work, because the SET would take effect too late.
 fn escape_literals(sql: &str) -> String {
     let (mut out, mut chars) = (String::new(), sql.chars().peekable());
     let mut is_in_name = false;

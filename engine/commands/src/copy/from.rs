@@ -1,7 +1,7 @@
 //! COPY FROM: inserts the input rows into a table.
 //!
-//! The rows go through an ordinarily planned parameterized INSERT, and the executor receives one set of parameters per
-//! row. Where possible, a long COPY passes it ready-made tuples instead (see `read_ahead`).
+//! The rows go through a parameterized INSERT, which is planned as usual. The executor receives one set of parameters
+//! per row. Where possible, a long COPY gives the executor ready-made tuples instead (see `read_ahead`).
 
 use super::CopyTarget;
 use super::binary::BinaryRowReader;
@@ -117,8 +117,8 @@ pub(super) fn copy_from(
     Ok(count)
 }
 
-/// Whether COPY FREEZE is safe, meaning that no query of this session would see the frozen rows too early. The heap
-/// itself freezes rows only in newly created storage.
+/// Whether COPY FREEZE is safe, meaning that no query of this session would see the frozen rows too early. Even if it
+/// is safe, the heap code freezes rows only in newly created storage.
 fn may_freeze(scope: &StatementScope<'_>, target: &CopyTarget) -> PgResult<bool> {
     let (tx, table) = (scope.tx, &target.relation);
     let is_read = tx.host.has_cursors() || tx.is_reading_table(table.oid);
@@ -138,8 +138,8 @@ fn may_freeze(scope: &StatementScope<'_>, target: &CopyTarget) -> PgResult<bool>
     Err(PgError::new(code, format!("cannot perform COPY FREEZE {reason}")))
 }
 
-/// Whether the table's storage was created in the current subtransaction or in one released into it. Those have higher
-/// transaction IDs.
+/// Whether the table's storage was created in the current subtransaction, or in a child subtransaction that has been
+/// released. Such children have higher transaction IDs than the current one.
 fn is_new_in_subtransaction(scope: &StatementScope<'_>, table: Oid) -> PgResult<bool> {
     let storage = RelKey::main(scope.open(table)?.heap.rel_node());
     let (txn, creator) = (scope.tx.txn(), Xid::new(scope.engine().space().creating_xid(storage)));

@@ -11,7 +11,7 @@ pub(super) enum Verbosity {
     Silent,
     /// Emit one notice with the number of skipped rows.
     Default,
-    /// Emit a notice for each skipped row, in addition to the one with their number.
+    /// Emit a notice for each skipped row, in addition to the notice that gives the number of skipped rows.
     Verbose,
 }
 

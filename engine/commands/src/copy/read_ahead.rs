@@ -16,8 +16,8 @@ use std::sync::{Arc, LazyLock};
 /// is not put in a chunk.
 const CHUNK_BYTES: usize = 128 << 10;
 const CHUNK_LINES: usize = 4096;
-/// The limit on the tuple data built for one chunk; the session converts the remaining lines. Tuples can be far longer
-/// than their lines, as with `char(n)`.
+/// The maximum size of the tuples that a worker builds from one chunk of COPY input lines. The session itself converts
+/// any remaining lines of the chunk. Tuples can be far longer than their lines, as with `char(n)`.
 const MAX_CHUNK_TUPLE_BYTES: usize = 16 * CHUNK_BYTES;
 /// The number of chunks queued per worker.
 const QUEUED_CHUNKS_PER_WORKER: usize = 3;

@@ -327,8 +327,9 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Replaces the non-ASCII characters that the output encoding converts to ASCII characters. This must happen before
-    /// escaping, because the resulting characters may need to be escaped and a line is converted only afterwards.
+    /// Replaces each non-ASCII character that the output encoding would convert to an ASCII character with that ASCII
+    /// character. The replacements may need to be escaped. They must therefore be made early, because a line is
+    /// converted to the output encoding only after escaping.
     fn replace_ascii_aliases(&self, text: &[u8]) -> Vec<u8> {
         let written =
             |c: char| self.ascii_aliases.iter().find(|(alias, _)| *alias == c).map_or(c, |(_, ascii)| *ascii);

@@ -312,9 +312,9 @@ fn fire_event_triggers(
     result
 }
 
-/// Whether firing a trigger would give its owner a new way to act as a superuser or reach the server's files. A trigger
-/// function runs with the privileges of the user who fires it and can reset the role, so an administrator's trigger
-/// must not fire for a superuser.
+/// Whether firing an event trigger would give its owner a new way to act as a superuser or reach the server's files. A
+/// trigger function runs with the privileges of the user who fires it, and can reset the role. A trigger owned by a
+/// member of `rds_superuser` must therefore not fire for a superuser.
 fn would_escalate_privileges(tx: Transaction<'_>, owner: Oid) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();

@@ -78,7 +78,8 @@ pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str
     ddl.set_dump_condition(extension, table, Some(condition))
 }
 
-/// Checks that IF NOT EXISTS may skip an existing object; see [`Ddl::check_may_skip`].
+/// Checks that IF NOT EXISTS may skip an existing object. In an extension's script, the object must be a member of that
+/// extension; see [`Ddl::check_if_not_exists_member`].
 pub(super) fn check_may_skip(scope: &StatementScope<'_>, class: Oid, found: Oid) -> PgResult<()> {
     Ddl::new(scope.store(), &scope.search_path).check_if_not_exists_member(ObjectAddress::new(class, found))
 }

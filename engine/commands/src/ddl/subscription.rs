@@ -70,8 +70,8 @@ pub fn remove_table(ddl: &Ddl<'_>, row: &PgSubscriptionRel) -> PgResult<()> {
     )
 }
 
-/// Records that a client has copied a table as of the publisher's position `lsn`, so that only later transactions are
-/// applied to it. Returns false if the table is not in the subscription.
+/// Records that a client has copied a table's rows as of the publisher's position `lsn`. The subscription then applies
+/// only later transactions to that table. Returns false if the table is not in the subscription.
 pub fn mark_table_copied(tx: Transaction<'_>, name: &str, table: Oid, lsn: u64) -> PgResult<bool> {
     super::indexes::operator_class::check_superuser(&StatementScope::latest(tx)?, "mark a table as copied")?;
     if tx.settings.bool(Parameter::TransactionReadOnly) {

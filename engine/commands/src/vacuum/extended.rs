@@ -295,8 +295,8 @@ impl Groups {
         (rows * seen / (rows - once + once * rows / table_rows)).min(table_rows).max(seen)
     }
 
-    /// Returns the degree of functional dependency: the fraction of rows whose group has a single value in the other
-    /// column.
+    /// Returns the degree to which the column `other` functionally depends on the columns that define these groups of
+    /// rows. That is the fraction of rows whose group has only one value of `other`.
     fn dependency_degree(&self, other: &Groups) -> f64 {
         let (mut values, mut agreeing) = (vec![None; self.sizes.len()], self.sizes.clone());
         for (&group, &value) in self.group_of_row.iter().zip(&other.group_of_row) {

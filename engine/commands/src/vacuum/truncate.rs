@@ -10,7 +10,7 @@ use redoubt_error::PgResult;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 
-/// The number of empty pages at a table's end from which truncation is always attempted (PostgreSQL's
+/// VACUUM always tries to truncate a table that ends in at least this many empty pages (PostgreSQL's
 /// `REL_TRUNCATE_MINIMUM`). Fewer pages suffice if they make up `1 / TRUNCATE_FRACTION_DIVISOR` of the table.
 const TRUNCATE_MINIMUM_PAGES: u32 = 1000;
 const TRUNCATE_FRACTION_DIVISOR: u32 = 16;

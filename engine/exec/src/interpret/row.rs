@@ -52,8 +52,9 @@ pub(super) fn get_field(value: &Datum, field: i16, ty: (Oid, i32), env: &dyn Env
     }
 }
 
-/// Fails if a column has been dropped or replaced between the time that a row value was built and the time that the
-/// expression reading it was planned, whichever came first. Returning NULL for such a column would be wrong.
+/// Fails if a column of a row value's type was dropped or replaced between two events: building the row value, and
+/// planning the expression that reads it. The events may have happened in either order. Returning NULL for such a
+/// column would be wrong.
 #[inline]
 pub(crate) fn check_not_dropped(row: &RecordValue, at: usize, env: &dyn Env) -> PgResult<()> {
     let own = row.desc.attrs.get(at);

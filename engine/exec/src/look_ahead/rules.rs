@@ -59,7 +59,7 @@ pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
     Ok(changes.count() == 1 && are_calls_order_independent(x.plan, x.ctx.storage.relations, true)?)
 }
 
-/// Whether a query is read-only, and none of its expressions can see the table that its rows are written to.
+/// Whether a query whose result is inserted into a table is read-only, and has no expression that can see that table.
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.

@@ -16,8 +16,8 @@ pub(super) struct AppendChildren {
     pub states: Vec<PlanState>,
     /// The indices of the children that the current scan reads.
     pub unpruned_indices: Vec<usize>,
-    /// With run-time pruning, all slots whose values have changed in any rescan so far. They accumulate because a child
-    /// may have been pruned, and so not restarted, in several scans in a row.
+    /// With run-time pruning, the slots (executor variables) whose values have changed in any rescan so far. The set is
+    /// never cleared, because a pruned child is not restarted and may miss several rescans in a row.
     changed_slots: Option<SlotSet>,
     read_ahead: ReadAhead,
 }

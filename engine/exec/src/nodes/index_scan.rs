@@ -60,7 +60,7 @@ pub(crate) struct IndexScanState {
     /// The columns decoded from each row before the filter, which depend on `recheck`.
     columns: Vec<(i16, Slot)>,
     is_started: bool,
-    /// The heap rows fetched for the entries up to the scan's current one.
+    /// The heap rows that have already been fetched for index entries, up to and including the scan's current entry.
     rows: BlockRows,
     /// The maximum number of rows to fetch at once from the next heap page.
     page_fetch_limit: usize,
@@ -176,8 +176,8 @@ impl IndexScanState {
         Ok(())
     }
 
-    /// Advances to the next index entries. Returns whether there is a row, as [`Node::next`] does, or `None` if it has
-    /// only fetched heap rows into `rows` for the caller to return.
+    /// Advances to the next index entries. `Some` says whether there is a row, as [`Node::next`] does. `None` means
+    /// that heap rows were only fetched into `rows`, and the caller must return them from there.
     #[inline(never)]
     fn advance_index<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<Option<bool>> {
         match &node.index.form {

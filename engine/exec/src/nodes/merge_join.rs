@@ -3,8 +3,8 @@
 //! Inner rows with equal keys are collected into a group, which is scanned for each outer row with those keys, so no
 //! input is read twice. A row with a NULL key matches nothing.
 //!
-//! An input that is itself a join expects its last row to be in the slots when it resumes. Group rows and NULLs
-//! overwrite that row, so it is restored first.
+//! An input that is itself a join expects its last row to still be in its output slots when it resumes. This node
+//! overwrites those slots with rows of the group and with NULLs, so it restores that row before resuming the input.
 
 use super::nested_loop::null_extend;
 use crate::exec::Exec;

@@ -55,7 +55,8 @@ pub(crate) struct ModifyTableState {
     merge_failure: Option<merge::MergeFailure>,
     /// For MERGE, the kind of WHEN clauses that apply to the child's row.
     match_kind: MatchKind,
-    /// For MERGE, whether the source row has lost its match and must still be processed as unmatched.
+    /// For MERGE, whether a concurrent change has left the current source row without a target row. The source row must
+    /// then still be processed as unmatched.
     has_unmatched_source: bool,
 }
 

@@ -16,8 +16,8 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 /// The number of rows that a scan decodes before it starts prefiltering, which tests conditions on the stored bytes of
 /// rows without decoding them. It continues to prefilter as long as that rejects more rows than it passes.
 const PREFILTER_START_ROWS: u64 = 256;
-/// The interval, in decoded rows, at which a scan tries again to test conditions on the stored bytes of rows, after it
-/// has stopped because too few were rejected.
+/// The number of rows that a scan decodes before it tries prefiltering again. Prefiltering tests conditions on a row's
+/// stored bytes without decoding it, and is turned off when it rejects too few rows.
 const PREFILTER_RETRY_ROWS: u64 = 8192;
 
 pub(crate) struct SeqScanState {

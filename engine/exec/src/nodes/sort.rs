@@ -150,8 +150,9 @@ fn compare_values(x: &Exec<'_>, keys: &[SortKey], left: &SortedRow, right: &Sort
     Ok(Ordering::Equal)
 }
 
-/// Returns the slots to store: the keys, then the child's other live slots. The node's own `live` is not enough,
-/// because its projection reads input slots that no parent needs.
+/// Returns the slots (executor variables) that a sort stores for each row: the keys, then the child's other outputs
+/// that are still needed. The Sort node's own `live` set is not enough, because its projection reads inputs that no
+/// parent needs.
 pub(super) fn stored_slots(x: &Exec<'_>, keys: &[SortKey], child: NodeId) -> Vec<Slot> {
     let mut slots: Vec<Slot> = keys.iter().map(|key| key.slot).collect();
     for slot in &x.plan.nodes[child.index()].live_slots {

@@ -20,7 +20,8 @@ pub struct DeferredEvents {
     is_restricted: bool,
     /// The number of open subtransactions.
     depth: usize,
-    /// The state before the first change in each subtransaction, with its depth, outermost first.
+    /// The states to restore on rollback to a savepoint, outermost subtransaction first. Each is saved before a
+    /// subtransaction's first change to the deferred events or modes, together with the subtransaction's depth.
     savepoint_states: Vec<(usize, QueuePosition, DeferredState)>,
 }
 

@@ -10,8 +10,8 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_txn::LockMode;
 
-/// The maximum number of queued events that are examined in order to find each foreign key check whose pages are
-/// prefetched.
+/// Limits the search of the event queue for foreign key checks to prefetch pages for. At most this many events are
+/// examined per check.
 const MAX_EVENTS_SCANNED_PER_PREFETCH: usize = 16;
 
 /// For each trigger, its read-ahead window and the queue position at which that ends.

@@ -77,7 +77,8 @@ pub struct WorkLimits {
     pub statement_bytes: u64,
     /// The limit on the session's temporary files (`temp_file_limit`), if any.
     pub file_bytes: Option<u64>,
-    /// A separate limit for the files of results stored for a later reader, if they do not count against `file_bytes`.
+    /// The size limit for the temporary files of stored results, such as a cursor's rows. If `None`, those files count
+    /// against `file_bytes` instead.
     pub result_file_bytes: Option<u64>,
     /// The session's space, in which usage is counted.
     pub space: WorkSpace,

@@ -10,7 +10,8 @@ use redoubt_plan::metadata::{PgTrigger, TriggerEvent, TriggerTiming};
 use std::sync::Arc;
 
 impl EventProcessor<'_> {
-    /// Returns the state of an event on a table named in the statement, if rows can still be added to it.
+    /// Returns the state of an event (such as INSERT) on a table named in the statement, if its transition tables still
+    /// accept rows.
     fn find_open_event_state(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut StatementEventState> {
         let named = self
             .trigger_tables

@@ -11,9 +11,9 @@ use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum};
 use redoubt_functions::{Datum, Env};
 
 pub(super) const MAX_DIMENSIONS: usize = 100;
-/// The byte that terminates a list of bounds in a cube's sort key, which omits bounds that have a default value. An
-/// entry starts with its dimension number if its bound is below that default, and with the complement of the number if
-/// it is above. This byte sorts between those two cases.
+/// The byte that terminates a list of bounds in a cube's sort key. The list omits bounds that have their default value.
+/// An entry for a bound below the default starts with its dimension number, and one for a bound above it starts with
+/// that number's complement. This byte sorts between the two, as an omitted bound must.
 const BOUND_LIST_TERMINATOR: u8 = 128;
 /// The `sortable_bits` encoding of 0.
 const SORTABLE_ZERO: u64 = 1 << 63;

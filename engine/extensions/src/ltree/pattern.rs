@@ -159,7 +159,7 @@ impl<'a> Lquery<'a> {
     }
 
     /// Whether the pattern matches `path`. All possible matches are tracked at once, so the time is bounded by the
-    /// number of labels times the number of levels.
+    /// number of labels in `path` times the number of dot-separated items in the pattern.
     pub(super) fn matches(&self, path: &Path) -> PgResult<bool> {
         // The possible numbers of labels consumed by the levels so far, in ascending order.
         let mut taken = vec![0];

@@ -193,8 +193,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Keeps the constants of sort and grouping keys that repeat an output column or another key. Such a key is only a
-    /// reference to the other expression, so its constants stay in the text.
+    /// Stops the constants in repeated sort and grouping keys from being replaced by parameters. A key that repeats an
+    /// output column or another key is only a reference to that expression, so its constants stay in the text.
     pub(super) fn keep_repeated_keys(&mut self) {
         let mut repeated = Vec::new();
         for select in (0..self.tokens.len()).filter(|at| self.is_word(*at, "select")) {

@@ -1,10 +1,10 @@
 //! The GiST operator class for trigrams.
 //!
-//! A key is a signature followed by a count byte, which is a lower bound on the number of trigrams in each text under
-//! the key. Without the count, every text that shares a word with the query would appear closer than the true nearest
-//! text. Keys written in format 4 have no count byte, and neither do their ancestors.
+//! A key is a bit signature followed by a count byte, which is a lower bound on the number of trigrams in each text
+//! under the key. Without the count, every text that shares a word with the query would appear closer than the true
+//! nearest text. Keys written in storage format 4 have no count byte, and neither do their ancestors in the tree.
 //!
-//! A query is the signature class's query, followed for `<->` by the query's number of trigrams.
+//! A query is encoded as for the signature alone. For `<->`, the query's number of trigrams follows.
 
 use super::search::TRIGRAM_TERMS_CLASS;
 use super::trigrams;
@@ -16,8 +16,8 @@ use std::sync::LazyLock;
 /// The strategy number of `<->`, which compares whole texts. The other distances compare with part of a text and ignore
 /// the rest.
 const WHOLE_TEXT_DISTANCE_STRATEGY: i16 = DISTANCE_STRATEGY + 1;
-/// The longest signature after which an index key also stores a trigram count. A longer signature may already fill its
-/// index entry.
+/// The size limit for the bit signature in an index key that also stores a trigram count. A key with a longer signature
+/// omits the count, because the signature alone may fill the index entry.
 const MAX_SIGNATURE_BYTES: usize = 512;
 
 pub(super) static TRIGRAM_GIST_CLASS: CountedSignatureClass = CountedSignatureClass { signature_bytes: 128 };

@@ -64,8 +64,9 @@ fn digest<'a, D: Digest>(parts: impl IntoIterator<Item = &'a [u8]>) -> PgResult<
     Ok(state.finalize().to_vec())
 }
 
-/// Encodes a hash in base 64, in groups of three bytes. Each group takes one byte from each third of the hash, rotated
-/// by `turn` more than the previous group, and is written least significant digit first.
+/// Encodes a hash in base 64, in groups of three bytes. Each group takes one byte from each third of the hash. The
+/// order of the thirds rotates by `turn` from one group to the next. Each group is written least significant digit
+/// first.
 fn encode_hash(hash: &[u8], turn: usize) -> String {
     let third = hash.len() / 3;
     let groups =

@@ -1,7 +1,7 @@
 //! The operator classes of HNSW and IVFFlat, and the format in which those indexes store values.
 //!
-//! A `vector` or `halfvec` is stored as its components in little-endian order. A `sparsevec` is stored as its key. A
-//! bit string is stored as its length in four little-endian bytes, followed by its bits.
+//! A `vector` or `halfvec` is stored as its components in little-endian order. A `sparsevec` is stored as its sort key.
+//! A bit string is stored as its length in four little-endian bytes, followed by its bits.
 
 use super::distance::{Bits, VectorComponents};
 use super::value::{HalfVector, Vector};

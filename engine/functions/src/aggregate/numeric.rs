@@ -28,8 +28,8 @@ struct NumericSums {
     sum: ExactSum,
     /// The sum of squares. Maintained only for variance and standard deviation.
     sum_of_squares: Option<ExactSum>,
-    /// The largest input scale. With `max_scale_count`, the number of inputs of that scale, it shows whether removing a
-    /// row lowers the result's scale.
+    /// The largest scale among the inputs. `max_scale_count` counts the inputs of that scale. Together they show
+    /// whether removing a row lowers the result's scale.
     max_scale: i32,
     max_scale_count: i64,
     nan_count: i64,
@@ -43,8 +43,8 @@ impl InternalState for NumericSums {
     }
 }
 
-/// An exact running sum. It is an integer count of `10^-scale` while that fits in 128 bits; values that do not fit are
-/// added to a separate `Numeric`.
+/// An exact running sum. It is kept as a 128-bit integer, in units of `10^-scale`. Values that do not fit in that
+/// integer are added to a separate `Numeric`.
 #[derive(Clone, Default)]
 struct ExactSum {
     scale: i32,
@@ -74,8 +74,8 @@ impl ExactSum {
         });
     }
 
-    /// Raises the sum's scale to at least `scale`. Returns false if the sum or the value cannot be rescaled within 128
-    /// bits.
+    /// Raises the sum's scale to at least `scale`, so that a value of that scale can be added. Returns false if
+    /// rescaling the sum or that value would exceed 128 bits.
     fn align_scale(&mut self, scale: i32) -> bool {
         if scale <= self.scale {
             return self.scale - scale <= 18;

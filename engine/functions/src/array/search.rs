@@ -77,7 +77,8 @@ fn membership_test<'a>(
     a: &'a ArrayValue,
     b: &ArrayValue,
 ) -> PgResult<impl Fn(&Datum) -> PgResult<bool> + use<'a>> {
-    /// If both arrays have at least this many elements, it pays to sort `a` and use binary search.
+    /// When searching one array for the elements of another, it pays to sort the searched array and use binary search
+    /// if both have at least this many elements.
     const MIN_ELEMENTS_TO_SORT: usize = 32;
     /// Elements are sorted in runs of this length, because a longer sort would delay a query cancel.
     const SORT_RUN_ELEMENTS: usize = 100_000;

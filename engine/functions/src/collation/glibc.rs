@@ -1,10 +1,11 @@
-//! The sort orders of glibc's locales, before and since version 2.28. Decision 97 describes how they were derived.
+//! The sort orders of glibc's locales, before and since version 2.28. `docs/decisions/0097-glibc-orders.md` describes
+//! how they were derived.
 //!
 //! A string is a sequence of collation *elements*, mostly single characters. Strings are compared by four levels of
 //! element weights: letters, accents, case, and the positions of punctuation. Code points break ties.
 //!
 //! A sort key is the four levels concatenated. From the second level on, a run of the most common weight is encoded in
-//! one byte. Most strings can be reconstructed from their levels. The others are appended to the key, after a zero
+//! one byte. Most strings can be reconstructed from their levels. Any other string is appended to its key, after a zero
 //! byte.
 //!
 //! Indexes store these keys and constraints rely on the order, so neither may ever change.
@@ -43,7 +44,8 @@ const RUN_CONTINUATION_BYTE: u8 = LOW_RUN_BASE_BYTE + MAX_RUN_LENGTH + 1;
 /// written as this value minus its length. Higher weights start with a byte above this value.
 const HIGH_RUN_BASE_BYTE: u8 = RUN_CONTINUATION_BYTE + MAX_RUN_LENGTH + 1;
 const FIRST_ACCENT_BYTE: u8 = 0xB0;
-/// The fourth-level weight of a letter that the first three levels do not identify.
+/// The weight on a sort key's fourth level for a letter that its letter, accent and case weights do not identify
+/// uniquely.
 const VARIANT_LETTER_WEIGHT: u8 = 0xFE;
 /// The fourth-level placeholder for an element that has no weight at that level but still occupies a position.
 const PLACEHOLDER_WEIGHT: u8 = 0xFF;
@@ -185,9 +187,9 @@ impl WeightTable {
     }
 }
 
-/// Writes the second level of a sort key, which holds the accents. Where consecutive elements have their accents
-/// compared backwards, glibc reads them from last to first. It has two bugs there, reproduced here because they decide
-/// the order of ordinary strings such as `1-2a` and `12a`.
+/// Writes the second level of a sort key, which holds the accents. Some characters have their accents compared
+/// backwards, and glibc reads a run of them from last to first. glibc has two bugs in that step. They are reproduced
+/// here because they decide the order of ordinary strings such as `1-2a` and `12a`.
 fn write_accents(elements: &[&Element], level: &mut LevelWriter<'_>) {
     // The start of the run as glibc tracks it. glibc does not advance it past forward elements without accents.
     let (mut believed_start, mut start) = (0, 0);

@@ -13,12 +13,13 @@ use std::sync::LazyLock;
 
 const MAX_NAME_BYTES: usize = 156;
 
-/// The name suffix of a collator that does not apply to `citext` and `jsonb`, although its version normally does.
+/// The name suffix of a collator that applies only to text. Without the suffix, a collator of the same collation
+/// version would also order `citext` and `jsonb`.
 const TEXT_ONLY_SUFFIX: &str = "@text";
 
-/// The name suffix of a per-field collator for rows. Before it, each field is written as a letter, the length of its
-/// collator's name, a colon and that name. The letter is `d` for a deterministic collator, `n` for a nondeterministic
-/// one, and `c` for code point order.
+/// The suffix that ends the name of a row collator, which has a separate collator for each field. Before the suffix,
+/// each field is written as a letter, the length of its collator's name, a colon and that name. The letter is `d` for a
+/// deterministic collator, `n` for a nondeterministic one, and `c` for code point order.
 const FIELDS_SUFFIX: &str = "@fields";
 /// The maximum number of per-field collator lists nested in a collator's name. It limits the recursion when a corrupted
 /// name is parsed.

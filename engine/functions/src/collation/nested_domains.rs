@@ -68,8 +68,8 @@ fn is_bpchar_or_oidvector_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool>
     Ok(!is_built_in(type_oid) && matches!(base_type(env, type_oid)?, types::BPCHAR | types::OIDVECTOR))
 }
 
-/// Returns the built-in type underneath a chain of domains that specify no length, or 0 for a user-defined type that is
-/// not a domain.
+/// Follows a chain of domains down to its built-in base type. Stops early at a domain that specifies a length, and
+/// returns that domain. Returns 0 on reaching a user-defined type that is not a domain.
 fn base_type(env: &dyn Env, mut type_oid: Oid) -> PgResult<Oid> {
     while !is_built_in(type_oid)
         && let Some(domain) = env.type_info(type_oid)?.filter(|info| info.typmod < 0)

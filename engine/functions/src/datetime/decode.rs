@@ -464,7 +464,8 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Resolves the offset of a pending named zone, or else of the session's zone, at the given local time.
+    /// Determines the UTC offset at the given local time. Uses the time zone named in the input, or else the session's
+    /// zone.
     fn resolve_zone(&mut self, local_time: CivilTime) -> Result<(), DateTimeError> {
         let modified = self.seen_fields & seen::DAYLIGHT_MODIFIER != 0;
         match &self.pending_zone {
@@ -476,8 +477,8 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Like [`Self::resolve_zone`], for a time that may have no date. Today's offset is then used, but a full zone name
-    /// requires a date unless the zone has only ever had one offset.
+    /// Like [`Self::resolve_zone`], for a time that may have no date. Without a date, today's offset is used. However,
+    /// a full zone name requires a date, unless the zone has only ever had one offset.
     fn resolve_zone_time_only(&mut self) -> Result<(), DateTimeError> {
         let has_date = self.seen_fields & seen::DATE == seen::DATE;
         if let Some(NamedZone::Zone(zone)) = &self.pending_zone

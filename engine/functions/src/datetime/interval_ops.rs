@@ -261,9 +261,9 @@ pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgRes
     check_range(value.checked_add(span.usecs))
 }
 
-/// Negates an interval so that it can be subtracted from a timestamp. If the emulated PostgreSQL version has no
-/// infinite intervals, overflow is not checked: a field that overflows takes the result out of the range of timestamps
-/// anyway.
+/// Negates an interval so that it can be subtracted from a timestamp. Overflow is not checked if the emulated
+/// PostgreSQL version has no infinite intervals. That is safe because a field large enough to overflow puts the
+/// resulting timestamp out of range anyway.
 pub(crate) fn negate_for_subtraction(span: Interval) -> PgResult<Interval> {
     if Behavior::InfiniteIntervals.is_on() {
         return negate(span);
@@ -330,8 +330,8 @@ pub(crate) fn in_range(
     Ok(if less { value <= bound } else { value >= bound })
 }
 
-/// Whether an infinite offset is applied to a base of the opposite infinity. The bound is then undefined, and every
-/// value is in the frame.
+/// Whether a window frame bound is undefined, because it adds an infinite offset to the opposite infinity. Every value
+/// is then in the frame.
 fn is_frame_unbounded(base_sign: i32, offset: Interval, sub: bool) -> bool {
     offset.is_infinite() && base_sign == if sub { 1 } else { -1 }
 }
@@ -380,8 +380,8 @@ fn interval_scale(a: Interval, typmod: i32) -> PgResult<Interval> {
     crate::datetime::interval::apply_typmod(a, typmod)
 }
 
-/// Unpacks the state of `avg(interval)`: the sum, and the count, which is stored as the microseconds of a second
-/// interval.
+/// Unpacks the state of `avg(interval)` into the sum and the count. The state holds two intervals: the sum, and one
+/// whose microseconds field is the count.
 fn unpack_avg_state(state: &Datum) -> PgResult<(Interval, Interval)> {
     match state {
         Datum::Array(array) => match array.elems[..] {

@@ -271,7 +271,8 @@ fn add_clock_time(
     Ok(())
 }
 
-/// Adds a number in the given unit. Returns the unit's `unit_seen` flags, and the unit for the number to its left.
+/// Adds a number in the given unit to the interval being parsed. Returns the unit's `unit_seen` flags, and the unit to
+/// assume for the preceding number in the text, which is parsed next.
 fn add_number(
     parts: &mut IntervalParts,
     text: &str,

@@ -10,8 +10,8 @@ pub const SUMMARY_STAKIND: i16 = 10_001;
 /// A type's `typanalyze` function: computes a summary from non-NULL sample values and a statistics target.
 pub type AnalyzeFn = fn(&[&Datum], usize) -> PgResult<Vec<f32>>;
 
-/// An operator's selectivity estimator: returns the fraction of non-NULL operand pairs that match, with one operand
-/// expanded by the given distance.
+/// An operator's selectivity estimator: returns the fraction of non-NULL operand pairs that match. The `f64` argument
+/// is a distance by which one operand is enlarged before the test.
 pub type SelectivityFn = fn([Operand<'_>; 2], f64) -> PgResult<f64>;
 
 /// A planner support function: given the called function's symbol, returns the operator conditions that the call

@@ -127,8 +127,8 @@ impl BinaryFloat {
     }
 }
 
-/// Whether `decimal * 10^scale == mantissa * 2^exponent`. Both integers are below 2^60, so equality is impossible for
-/// scales beyond 27: a larger power of five would have to divide one of them.
+/// Whether `decimal * 10^scale == mantissa * 2^exponent`. Equality requires `5^|scale|` to divide `decimal` or
+/// `mantissa`. Both are below 2^60, so it is impossible if `|scale|` exceeds 27.
 #[inline]
 fn decimal_equals_binary(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
     let has_other_twos =
@@ -146,9 +146,9 @@ fn decimal_equals_binary(decimal: u64, scale: i32, mantissa: u64, exponent: i32)
     odd(left) == odd(right)
 }
 
-/// The fast path of float formatting: returns a decimal of at most `certain` digits that parses back to `value`, if
-/// there is one. Most user-entered values have one. Such a decimal is unique, and has too few bits to lie exactly
-/// halfway between two floats. The callback tests whether the digits divided by a power of ten equal the value.
+/// The fast path of float formatting: returns a decimal that parses back to `value`, if there is one with at most
+/// `certain` digits. Most user-entered values have one. Such a decimal is unique, and has too few bits to lie exactly
+/// halfway between two floats. `reads_back(digits, power)` tests whether `digits / power` equals `value`.
 fn short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool) -> Option<Decimal> {
     let whole_bits = ((value.to_bits() >> 52) & 0x7FF) as i32 - 1022;
     // 77 / 256 is about the decimal logarithm of 2. A wrong guess only fails the tests below.

@@ -73,7 +73,8 @@ const FIXED_WIDTH_HINT: &str = "If your source string is not fixed-width, try us
 /// A cursor over the input text.
 struct Scanner<'a> {
     rest: &'a str,
-    /// The last character consumed. It is needed when a zone's sign was consumed as a separator.
+    /// The last character consumed. A time zone offset's sign may already have been consumed as a separator, and is
+    /// then found here.
     previous_char: Option<char>,
     session_zone: &'a Arc<Zone>,
 }

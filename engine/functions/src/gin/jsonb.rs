@@ -115,8 +115,8 @@ impl JsonbOps {
         }
     }
 
-    /// Returns the keys that a document must have for a chain of accessors to yield an item, equal to `scalar` if one
-    /// is given.
+    /// Returns the index keys that a document must have for a chain of `jsonpath` accessors to yield an item. If
+    /// `scalar` is given, that item must equal it.
     fn accessor_query(
         self,
         chain: &StepChain,

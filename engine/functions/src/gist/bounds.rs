@@ -34,8 +34,8 @@ pub(super) static TEXT_OPS: BoundsClass = BoundsClass {
 pub struct BoundsClass {
     /// Encodes a value as bytes that sort in the same order as the values.
     pub encode: fn(&Datum) -> PgResult<Vec<u8>>,
-    /// Translates a query value and a strategy number above the five B-tree strategies into a kind of search and its
-    /// encoded key.
+    /// Translates a condition into a kind of search and its encoded key, given the query value and the strategy number.
+    /// Used only for strategy numbers above 5, the last B-tree strategy.
     pub search_for_strategy: fn(&Datum, i16) -> PgResult<SearchKey>,
     /// Whether index leaves store the original values, for index-only scans. See [`GistClass::stores_values`].
     pub stores_values: bool,

@@ -106,8 +106,8 @@ fn distance(from: &[u8], to: &[u8]) -> f64 {
     endpoint_as_number(to).saturating_sub(endpoint_as_number(from)) as f64
 }
 
-/// Returns an endpoint without its last byte, which distinguishes the position just before a value from the one just
-/// after it.
+/// Returns an encoded range endpoint without its last byte. That byte only says whether the endpoint lies just before
+/// or just after its value.
 fn endpoint_value(end: &[u8]) -> &[u8] {
     if end.len() > 1 { &end[..end.len() - 1] } else { end }
 }

@@ -206,8 +206,8 @@ impl GistClass for TermsClass {
         true
     }
 
-    /// Returns the fraction of the query's terms that no value under the key has, less a margin for single-precision
-    /// rounding.
+    /// Returns a lower bound on the distance: the fraction of the query's terms (such as trigrams) that are absent from
+    /// every value that `key` covers. A small margin is subtracted for single-precision rounding.
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let (mut terms, mut missing) = (0, 0);
         for [bit, _] in decode_steps(query).filter(|[_, kind]| *kind == TERM_STEP_MARKER) {

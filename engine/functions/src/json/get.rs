@@ -103,8 +103,8 @@ fn jsonb_field_text(value: &JsonbValue, key: &str) -> Option<String> {
     value.field(key)?.as_text()
 }
 
-/// Returns an array element. `->` and `->>` treat a scalar as a one-element array, because PostgreSQL stores it that
-/// way, and `->> 0` is a common idiom for getting a scalar's text.
+/// Returns an array element for `->` and `->>`. A scalar counts as a one-element array, because PostgreSQL stores it
+/// that way. This makes `->> 0` a common idiom for getting a scalar's text.
 fn element_or_scalar(value: &Jsonb, index: i32) -> Option<&Jsonb> {
     match value {
         Jsonb::Array(_) | Jsonb::Object(_) => value.element(index.into()),

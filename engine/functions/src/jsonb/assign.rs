@@ -6,8 +6,8 @@ use crate::json::get::path_index;
 use crate::jsonb::key_order;
 use redoubt_error::{PgError, PgResult, code};
 
-/// Returns `old` with `new` assigned at `path`. If there is no old value, starts from an empty array if
-/// `starts_with_index`, and otherwise from an empty object.
+/// Returns `old` with `new` assigned at `path`. A missing `old` counts as an empty array if `starts_with_index` is set,
+/// and otherwise as an empty object.
 ///
 /// # Errors
 /// `22023` when the path goes through a scalar or before the start of an array, `22P02` for a key used on an array.

@@ -1,8 +1,8 @@
 //! The values that a `jsonpath` evaluation passes from step to step.
 //!
-//! `.keyvalue()` reports an identifier for each object: the number of its base object (the root, the variables, or an
-//! object that the path created) and its offset in PostgreSQL's stored form of that base. So each item carries its
-//! offset, which [`end_offset`] computes by the rules of `jsonb_util.c`.
+//! `.keyvalue()` reports an identifier for each object. It combines the ID of the containing top-level value (the root,
+//! the variables, or an object that the path created) with the object's offset in PostgreSQL's stored form of that
+//! value. So each item carries its offset, which [`end_offset`] computes by the rules of `jsonb_util.c`.
 
 use crate::Jsonb;
 use crate::jsonpath::datetime::DateTime;
@@ -11,8 +11,8 @@ use redoubt_error::PgResult;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// The ID that `.keyvalue()` reports for an object is the ID of the top-level value that contains it, times this
-/// number, plus the object's offset in that value.
+/// The multiplier in the object IDs that `.keyvalue()` reports. An object's ID is `base * BASE_OBJECT_ID_STRIDE +
+/// offset`, where `base` identifies the containing top-level value and `offset` is the object's offset in that value.
 const BASE_OBJECT_ID_STRIDE: i64 = 10_000_000_000;
 
 /// A JSON value during path evaluation, and its position within the top-level value that contains it (PostgreSQL's
@@ -30,7 +30,7 @@ pub(crate) struct Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    /// Returns the item for a whole top-level value, whose ID is `base`.
+    /// Returns the item for a whole top-level value, whose ID is `base_object_id`.
     pub(crate) fn root(value: &'a Jsonb, base_object_id: i64) -> Self {
         Item { value: Cow::Borrowed(value), base_object_id, offset: 0, datetime: None }
     }
@@ -40,7 +40,7 @@ impl<'a> Item<'a> {
         Self::from_new_base_object(value, 0)
     }
 
-    /// Returns an item for an object that the path created. It is a new top-level value, whose ID is `base`.
+    /// Returns an item for an object that the path created. It is a new top-level value, whose ID is `base_object_id`.
     pub(crate) fn from_new_base_object(value: Jsonb, base_object_id: i64) -> Self {
         Item { value: Cow::Owned(value), base_object_id, offset: 0, datetime: None }
     }

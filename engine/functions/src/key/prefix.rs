@@ -6,8 +6,8 @@ use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};
 use std::cmp::Ordering;
 
-/// The last bit of an abbreviated sort key, which is set if the full key did not fit. No full key is a prefix of
-/// another, so two abbreviated keys that agree in all other bits agree in this one.
+/// The last bit of an abbreviated sort key, which is set if the full key did not fit. This bit never decides a
+/// comparison: no full key is a prefix of another, so if all other bits are equal, both keys fit or neither does.
 const TRUNCATED_BIT: u64 = 1;
 
 /// The leading bits of a row's key, used as an abbreviated sort key.

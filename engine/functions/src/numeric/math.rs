@@ -21,7 +21,8 @@ const SQRT_ESTIMATE_DIGITS: i32 = 11;
 /// For square roots of at least this many digits, iterating with multiplications is faster than with divisions.
 const RECIPROCAL_SQRT_MIN_DIGITS: i32 = 2000;
 
-/// Exponentials beyond this argument overflow or underflow to zero (three times `NUMERIC_MAX_RESULT_SCALE`).
+/// The limit on the magnitude of the argument of `exp`. Beyond it, the result overflows or underflows to zero. It is
+/// three times `NUMERIC_MAX_RESULT_SCALE`.
 const MAX_EXP_ARGUMENT: f64 = 6000.0;
 
 fn invalid_power_error(message: &str) -> PgError {
@@ -118,7 +119,7 @@ impl Numeric {
     }
 
     /// Refines an estimate of the square root like [`Numeric::refine_sqrt_by_division`], but iterates on the root's
-    /// reciprocal `y`, whose step `y + y * (1 - self * y * y) / 2` needs no long division.
+    /// reciprocal `y`. Each step computes `y + y * (1 - self * y * y) / 2`, which needs no long division.
     fn refine_sqrt_by_reciprocal(&self, root: &Self, whole: i32, target: i32) -> PgResult<Self> {
         let before = |correct: &i32| Some(correct / 2 + 2).filter(|fewer| *fewer >= SQRT_ESTIMATE_DIGITS);
         let steps = Vec::from_iter(std::iter::successors(Some(target), before));

@@ -23,7 +23,7 @@ fn add_schoolbook<T: Copy>(a: &[T], b: &[T], sums: &mut [u64], widen: impl Fn(T)
 }
 
 /// Adds the product of `a` and `b` to `sums` by Karatsuba's method. Each level of recursion adds the two halves of a
-/// factor, which doubles the size of its digits and halves their number, so the sums grow by one bit per level.
+/// factor, giving half as many digits that are up to twice as large. So the sums grow by one bit per level.
 fn add_karatsuba(a: &[u64], b: &[u64], sums: &mut [u64]) {
     let (long, short) = if a.len() < b.len() { (b, a) } else { (a, b) };
     if short.len() < KARATSUBA_MIN_DIGITS {

@@ -1,7 +1,9 @@
-//! A fast path for finding the groups of a simple sequence: each part matches as much as it can, without backtracking.
+//! A fast path for finding the capture groups of a regular expression that is a simple sequence: each part matches as
+//! much as it can, without backtracking.
 //!
-//! If that reaches the end of the match, no part could have matched more, so the groups are the ones that PostgreSQL
-//! finds. Otherwise the result is inconclusive, and the general algorithm is used.
+//! The extent of the whole match is already known. If the parts end exactly there, no part could have matched more, so
+//! the groups are the ones that PostgreSQL finds. Otherwise the result is inconclusive, and the general algorithm is
+//! used.
 
 use crate::regex::Match;
 use crate::regex::syntax_tree::{Greediness, Node, NodeId, Tree};
@@ -50,8 +52,8 @@ impl CharSet {
         ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
     }
 
-    /// Returns the byte length of the longest run of up to `max` members at the start of a text, or `None` if there are
-    /// fewer than `min`.
+    /// Returns the byte length of the longest prefix of `text` that consists of at most `max` characters from this set,
+    /// or `None` if it has fewer than `min` characters.
     fn longest_run_bytes(&self, text: &str, min: usize, max: usize) -> Option<usize> {
         let (mut bytes, mut count) = (0, 0);
         loop {

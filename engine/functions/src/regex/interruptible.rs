@@ -62,8 +62,8 @@ impl DfaScanner {
         Ok(Self { cache: dfa.create_cache(), dfa })
     }
 
-    /// Returns the number of bytes consumed when the last match ends. `beyond` is the byte that follows `bytes`, or
-    /// `None` at the end of the text.
+    /// Runs the DFA over `bytes`, and returns the number of bytes up to the end of the last match found. `beyond` is
+    /// the byte that follows `bytes`, or `None` at the end of the text.
     fn longest_match_len<'a>(
         &mut self,
         mut state: LazyStateID,

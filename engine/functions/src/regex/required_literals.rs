@@ -9,10 +9,11 @@ use regex_syntax::hir::{ClassUnicode, Look};
 
 /// Consecutive alternations are expanded into at most this many combinations. Each costs an index search.
 const MAX_ALTERNATIVE_COMBINATIONS: usize = 16;
-/// A class with more characters than this is treated as any character. The limit is below the size of `\s`, `\d` and
-/// `\w`, which depend on the locale.
+/// When literal strings are extracted from a regular expression, a character class larger than this is treated as a
+/// wildcard. The limit is below the size of `\s`, `\d` and `\w`, whose members depend on the locale.
 const MAX_CLASS_CHARS: usize = 4;
-/// The maximum number of characters copied before the analysis is abandoned.
+/// The work limit for extracting literal strings from a regular expression. The extraction is abandoned after it has
+/// copied this many characters.
 const MAX_COPIED_CHARS: usize = 1 << 20;
 
 /// A simplified, case-insensitive pattern of literal characters and wildcards, derived from a regular expression.

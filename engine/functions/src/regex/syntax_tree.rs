@@ -195,8 +195,8 @@ impl Tree {
         self.push(copy)
     }
 
-    /// Builds a repetition of a node. If only the last iteration's groups matter, the earlier iterations become a
-    /// separate non-capturing part, which matches what it can and leaves the rest to the last iteration.
+    /// Builds a repetition of a node. If only the last iteration's groups matter, the repetition is split in two. A
+    /// non-capturing part covers the earlier iterations and matches what it can. The last iteration matches the rest.
     pub(crate) fn repeat(
         &mut self,
         node: NodeId,

@@ -40,8 +40,8 @@ struct ExcerptLimits {
     max_fragments: usize,
 }
 
-/// A token of the text. A token that matches several query words appears once for each, and counts that many times
-/// towards the limits.
+/// A token of the text. A token that matches several query words is listed once for each of them. Every copy counts
+/// towards the headline's length limits.
 #[derive(Clone, Copy)]
 struct HeadlineToken<'a> {
     kind: Kind,
@@ -212,8 +212,8 @@ impl<'a> HeadlineGenerator<'a> {
         Ok(pieces)
     }
 
-    /// Finds the covers: from each matched token, the shortest range of tokens that satisfies the query, unless it is
-    /// far too long to be shown.
+    /// Finds the covers. A cover is the shortest range of tokens that starts at a given matched token and satisfies the
+    /// query. Covers that are far too long to be shown are left out.
     fn find_covers(
         &self,
         pieces: &[HeadlineToken<'_>],

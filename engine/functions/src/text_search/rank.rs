@@ -138,7 +138,8 @@ fn rank_and_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResul
 }
 
 fn rank_or_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResult<f32> {
-    /// The sum of 1/n², which is the upper limit of the summed weights of a word's occurrences.
+    /// The sum of 1/n² over all n. However often a word occurs, the weighted sum of its occurrences stays below this
+    /// limit.
     const SUM_OF_INVERSE_SQUARES: f64 = 1.644_934_066_85;
     let words = unique_words(node);
     let mut result = 0.0_f32;

@@ -150,7 +150,8 @@ impl RewriteRule<'_> {
         })
     }
 
-    /// Removes the target's operands from a longer operand list of the same operator, if all of them are present.
+    /// Removes the operands of the rewrite rule's target (the subquery to replace) from a longer operand list. Does so
+    /// only if the list has the same operator as the target and contains all of the target's operands.
     fn remove_target_operands(&self, join: Option<BinaryOperator>, operands: &mut Vec<NaryQuery>) -> bool {
         let NaryQuery::Operator(own, wanted) = &self.target else { return false };
         let mut rest = operands.iter();

@@ -1,8 +1,8 @@
 //! The stemmers of Snowball 2.2, the version in PostgreSQL 15.
 //!
-//! Stems are stored, so they must not change with later versions of the algorithms. One of the two crates used here is
-//! older than 2.2 and one is newer. Each language uses the one that agrees with PostgreSQL on Snowball's test
-//! vocabulary for it.
+//! Stems are stored, so they must not change with later versions of the algorithms. Two stemmer crates are used, one
+//! older than Snowball 2.2 and one newer. Each language uses the crate that agrees with PostgreSQL on that language's
+//! Snowball test vocabulary.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;

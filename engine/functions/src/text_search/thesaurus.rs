@@ -54,8 +54,8 @@ impl Thesaurus {
         Ok(Thesaurus { subdictionary, trie_edges, substitutes })
     }
 
-    /// Finds the longest of the thesaurus's sample phrases that `words` begins with. Returns the number that `words`
-    /// pairs with the phrase's last word, and the phrase's substitute.
+    /// Finds the longest of the thesaurus's sample phrases that `words` begins with. Each item of `words` carries a
+    /// number. Returns the number of the phrase's last word, and the phrase that replaces the sample.
     pub(super) fn find_longest_phrase<'t>(
         &self,
         letters: CtypeRules,

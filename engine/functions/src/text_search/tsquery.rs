@@ -13,8 +13,8 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 
 /// How deeply a query may nest.
 const MAX_DEPTH: usize = 1000;
-/// The maximum height of a query tree. It is separate from the limit on nested parentheses, because a long chain of
-/// operators has no nesting in its text but still makes every traversal recurse.
+/// The maximum height of a query tree. The limit on nested parentheses is not enough: a long chain of operators needs
+/// no parentheses, but still forms a deep tree that every traversal recurses into.
 const MAX_HEIGHT: usize = 1 << 19;
 
 /// A `tsquery`; `None` is the empty one.

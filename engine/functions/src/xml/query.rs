@@ -10,9 +10,9 @@ use crate::{ArrayValue, Attribute, CallContext, Datum, Env, RecordValue, Rows, i
 use redoubt_error::{PgError, PgResult, code};
 use std::collections::HashMap;
 
-/// The number of arguments per XMLTABLE column. The arguments are the row path, the document, an array of namespace
-/// prefixes, a URI for each prefix, and then for each column: its name, a NULL of its type, whether it is NOT NULL
-/// (NULL means FOR ORDINALITY), whether it has a path, the path, and the default.
+/// The number of function arguments that describe one XMLTABLE column: its name, a NULL of its type, whether it is NOT
+/// NULL (NULL means FOR ORDINALITY), whether it has a path, the path, and the default. Before the columns come the row
+/// path, the document, an array of namespace prefixes, and a URI for each prefix.
 pub const TABLE_COLUMN_ARGS: usize = 6;
 
 fn parse_xpath(text: &str, if_empty: &str) -> PgResult<syntax::Expr> {

@@ -6,8 +6,8 @@ use std::collections::HashSet;
 use std::iter::successors;
 
 pub(super) const XML_NAMESPACE: &str = "http://www.w3.org/XML/1998/namespace";
-/// The index of the node that declares the built-in namespace prefix `xml`. Node 0 is the root, whose value serves as
-/// the URI of names that have no namespace.
+/// The index of the node that declares the built-in namespace prefix `xml`. It follows the root, node 0. The root's
+/// value serves as the namespace URI of names that have no namespace.
 const XML_PREFIX_NODE_INDEX: usize = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -12,8 +12,8 @@ const NO_STATEMENT: i64 = i64::MAX;
 /// [`Account::check_retained_growth`] runs whenever the memory that a session retains between statements has changed by
 /// this many bytes.
 const GROWTH_CHECK_STEP_BYTES: u64 = 1 << 20;
-/// How much a session may grow while the process is over its memory limit. The session is terminated once both it and
-/// the process have grown by this many bytes.
+/// How much a session may grow while the process is over its memory limit. The session is terminated once the session
+/// and the process have each grown by this many bytes.
 const MAX_OVERRUN_BYTES: i64 = 16 << 20;
 
 /// The value of [`Account::victim_state`] while the statement has not been chosen to be aborted to free memory.

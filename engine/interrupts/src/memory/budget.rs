@@ -77,8 +77,8 @@ pub fn set_limit(bytes: usize) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);
 }
 
-/// Sets a function that wraps this thread's waits for memory. A pool thread uses it to hand off its other tasks before
-/// it blocks, because one of them may be the statement that must free the memory.
+/// Sets a function that wraps this thread's waits for memory. A pool thread uses the function to hand off its other
+/// tasks before blocking, because one of those tasks may be the statement that must free the memory.
 pub fn set_wait_hook(hook: WaitHook) {
     WAIT_HOOK.set(hook);
 }
@@ -177,8 +177,8 @@ pub(super) fn resident_bytes_if_over_limit() -> Option<usize> {
     purge_and_measure_resident(limit).filter(|resident| *resident > limit)
 }
 
-/// Returns how many bytes statements must free to stay within a limit on mapped memory. All of a statement's used or
-/// requested memory may be a single buffer, which grows by mapping twice its size.
+/// Returns how many bytes statements must free to stay within a limit on mapped memory. It assumes the worst case: all
+/// of a statement's used or requested memory is a single buffer, which grows by mapping twice its size.
 fn mapping_shortfall_bytes(entries: &[LargeStatement], own: usize, wanted_bytes: usize) -> usize {
     let buffers = entries.iter().enumerate().map(|(place, entry)| {
         let granted =

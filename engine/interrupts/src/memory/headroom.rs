@@ -14,14 +14,15 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-/// How many times the size of a large argument is reserved before a function is called with it. A test calls every
-/// function, and fails any that uses more than this without an interrupt check.
+/// Before a function is called with a large argument, this multiple of the argument's size is reserved. A test calls
+/// every function, and fails if one uses more than that without an interrupt check.
 pub(super) const MAX_ARGUMENT_COPIES: usize = 8;
 /// How long a memory reservation is reused for further function calls in the same statement before the process's memory
 /// is measured again.
 const RENEW_AFTER: Duration = Duration::from_millis(100);
-/// The time after which a memory reservation expires if it has not been renewed and its thread has blocked since. By
-/// then the function call has finished, and its statement may be waiting for another statement that needs the memory.
+/// A memory reservation that is not renewed expires after this time, provided that its thread has blocked in the
+/// meantime. The function call that needed the memory has then finished. Its statement may be waiting for another
+/// statement that needs the memory.
 const RESERVATION_LIFETIME: Duration = Duration::from_secs(5);
 /// How long a request to reserve memory waits before it fails.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -38,8 +39,8 @@ thread_local! {
 struct Reservation {
     account: Weak<Account>,
     bytes: usize,
-    /// The largest size requested while the reservation has been in use. This is the amount that counts against other
-    /// requests, because a function call may make a second, smaller request for part of its work.
+    /// The largest size requested while the reservation has been in use. This amount, not the latest, counts against
+    /// other statements' requests, because a function call may make a second, smaller request for part of its work.
     peak_bytes: usize,
     /// Whether the reserved memory may still be in use, which is assumed until the thread next blocks.
     is_in_use: bool,

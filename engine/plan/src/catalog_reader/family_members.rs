@@ -1,9 +1,9 @@
 //! Decides which operators of a family its indexes can evaluate.
 //!
-//! An index does not call an operator. It runs the code that its class's support function names, and that code
-//! interprets each strategy number as one of the operators it was written for. A member added by a user is therefore
-//! usable only if it duplicates a *supplied* member, one that came with the server or an extension. It must have the
-//! same function, strategy number and operator class code.
+//! An index does not call an operator. It runs the code that is named by the support function of its operator class.
+//! That code maps each strategy number to a fixed operator. A family member that a user added is therefore usable only
+//! if it duplicates a *supplied* member, one that came with the server or an extension. Both members must have the same
+//! function, strategy number and operator class code.
 
 use super::CatalogReader;
 use crate::metadata::{ExclusionOperator, PlanCatalog, SupportFunction};
@@ -145,8 +145,9 @@ impl CatalogReader<'_> {
         Ok(self.proc(function)?.filter(|proc| proc.properties.is_native).map(|proc| proc.prosrc.clone()))
     }
 
-    /// Returns the support function symbols of the operator classes that a member applies to. That is the class for its
-    /// left type or, if there is none (as for a polymorphic operator), all classes of its family.
+    /// Returns the support function symbols of the operator classes that an operator family member applies to. A member
+    /// applies to the class for its left operand type. If there is no such class (as for a polymorphic operator), it
+    /// applies to all classes of its family.
     fn class_support_symbols(&self, member: &PgAmop) -> PgResult<Vec<Arc<str>>> {
         let number = if member.amopmethod == GIN { 2 } else { 1 };
         let mut rows = self.view.procs_of_family(member.amopfamily)?.to_vec();

@@ -79,8 +79,8 @@ impl CatalogReader<'_> {
         })
     }
 
-    /// Builds the SQL condition that compares the key columns of the searched table with parameters of the other
-    /// table's column types.
+    /// Builds the SQL condition that searches one of a foreign key's two tables. It compares that table's key columns
+    /// with parameters, which have the types of the other table's key columns.
     fn key_condition(
         &self,
         operators: &Option<Vec<Oid>>,

@@ -15,8 +15,8 @@ pub trait PlannerHost {
     /// Fails if a page cannot be read.
     fn sees_detaching_partition(&self, partition: Oid) -> PgResult<bool>;
 
-    /// Whether hash-partitioned tables still use the `jsonb` hash function of data format 4, because the migration is
-    /// pending.
+    /// Whether hash-partitioned tables still hash `jsonb` as version 4 of the on-disk data format did. They do until
+    /// the migration from that version has run.
     fn uses_format_4_partition_hash(&self) -> bool;
 
     /// Returns the session's cache of catalog information for the planner.
@@ -66,7 +66,7 @@ pub trait PlannerHost {
     /// Fails if a page cannot be read.
     fn are_constraints_valid_for_snapshot(&self, table: &Relation) -> PgResult<bool>;
 
-    /// Looks up an internal function by its C symbol, including the functions that higher layers implement.
+    /// Looks up an internal function by its C symbol, including the functions that the session layer implements.
     fn internal_function(&self, source: &str) -> Option<ScalarFn>;
 
     /// Looks up an internal set-returning function by its C symbol.

@@ -11,8 +11,8 @@ use std::f64::consts::LN_2;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// The number of rows per page that is assumed for a BRIN index. It gives the rows per block range, of which a negative
-/// `n_distinct_per_range` is a fraction.
+/// The number of table rows per page that is assumed for a BRIN index. It is used to compute the rows per block range.
+/// A negative `n_distinct_per_range` option specifies a fraction of those rows.
 const MAX_ROWS_PER_PAGE: f64 = 291.0;
 
 impl CatalogReader<'_> {

@@ -43,8 +43,8 @@ impl Compiler<'_, '_> {
         self.emit_step(target, |out| Step::Call { function, args, count, strict, out, site })
     }
 
-    /// Compiles the arguments of a SQL/JSON query function. A non-constant DEFAULT is evaluated only after a first
-    /// search has shown that it is needed.
+    /// Compiles the arguments of a SQL/JSON query function. A non-constant DEFAULT is evaluated only if a first
+    /// evaluation of the JSON path shows that the default is needed.
     fn emit_json_query_args(&mut self, call: &Call) -> PgResult<(Slot, u16)> {
         if sql_json::DEFAULT_EXPR_ARG_INDEXES.iter().all(|at| matches!(call.args[*at], Expr::Const { .. })) {
             return self.emit_args(&call.args);
@@ -70,8 +70,8 @@ impl Compiler<'_, '_> {
         Ok((args, count))
     }
 
-    /// Returns the implementation of a call: the one that the analyzer resolved, or else one that a higher layer
-    /// provides.
+    /// Returns the implementation of a call. If the analyzer resolved none, looks one up by name among the internal
+    /// functions, which include those of the session layer.
     pub(super) fn find_implementation(&mut self, call: &Call) -> PgResult<Option<ScalarFn>> {
         if call.function.is_some() {
             return Ok(call.function);
@@ -136,8 +136,8 @@ impl Compiler<'_, '_> {
         })
     }
 
-    /// Returns the type by which the array's elements can be hashed. This applies to `= ANY` and `<> ALL` over built-in
-    /// types, where only equal elements affect the result.
+    /// Returns the type by which the elements of an array comparison can be hashed. Hashing is possible for `= ANY` and
+    /// `<> ALL` over built-in types, because only elements equal to the left operand affect their result.
     fn element_hash_type(&self, call: &Call, any: bool) -> PgResult<Option<Oid>> {
         let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
         let catalog = self.builder.ctx.catalog;
@@ -203,7 +203,8 @@ impl Compiler<'_, '_> {
         self.emit_internal_call(source, &[], &[], ty.type_oid, target)
     }
 
-    /// Emits a call of a built-in function, given by OID and C symbol, that does not correspond to a call in the query.
+    /// Emits a call that the planner adds and that the query does not contain. The built-in function to call is given
+    /// by OID and C symbol.
     fn emit_internal_call(
         &mut self,
         (proc_oid, source): (Oid, &str),

@@ -5,7 +5,8 @@ use crate::node::{Estimate, NodeKind, Plan, PlanNode};
 use crate::planner::DISABLE_COST;
 use redoubt_version::Behavior;
 
-/// Whether a node's kind is disabled. Returns `None` in versions where EXPLAIN shows that only by the cost penalty.
+/// Whether a setting such as `enable_seqscan` disables this kind of node. Returns `None` for PostgreSQL versions whose
+/// EXPLAIN shows a disabled node only by its cost penalty.
 pub(super) fn is_disabled(plan: &Plan, node: &PlanNode) -> Option<bool> {
     let settings = &plan.settings;
     let is_enabled = match &node.kind {

@@ -1,8 +1,8 @@
 //! Prints the expressions of a plan as SQL.
 //!
 //! The analyzer can only print expressions over one table. A plan's columns come from many tables, and some represent a
-//! lower node's result or a subquery. Each is therefore printed as a column of a synthetic table, and its synthetic
-//! name is then replaced by the real text.
+//! lower node's result or a subquery. Each column is therefore first printed as a column of one synthetic table. The
+//! synthetic names in the output are then replaced by the real text.
 
 use super::ExplainContext;
 use super::layout::{ColumnSource, Layout, is_column, referenced_subplan, row_of};
@@ -44,7 +44,8 @@ pub(super) struct Printer<'a> {
 
 /// The prefix of synthetic column names, chosen so that it does not occur in users' queries.
 const SYNTHETIC_NAME_PREFIX: &str = "zqxcolumn";
-/// The pseudo range-table index of a subquery's output column, in a comparison with that column.
+/// The pseudo range-table index that stands for a subquery's output column while a comparison with that column is
+/// printed.
 const SUBQUERY_OUTPUT_RANGE: usize = usize::MAX;
 
 /// The columns of the synthetic table through which a plan's expressions are printed, because the analyzer can only

@@ -1,8 +1,8 @@
-//! The lines of EXPLAIN's output, and the origin of each column.
+//! The lines of EXPLAIN's output, and the source of each column.
 //!
-//! Plan nodes do not pass rows to each other: they share a frame, and any node may compute values for several query
-//! levels. EXPLAIN shows an output row for each line, as PostgreSQL does. `build.rs` derives those rows from the top
-//! down.
+//! Plan nodes do not pass rows to each other. They share one array of values (the frame), and any node may compute
+//! values for several query levels. EXPLAIN still shows an output row for each line, as PostgreSQL does. `build.rs`
+//! derives those rows from the top down.
 
 mod build;
 mod columns;
@@ -32,7 +32,8 @@ pub(super) struct Layout<'a> {
     subplan_roots: Vec<usize>,
     /// The source of each range-table entry's columns, keyed by the entry and then by the line that produces them.
     column_sources: HashMap<usize, BTreeMap<usize, ColumnSource>>,
-    /// Maps a slot to the column of a computed range-table entry that it holds.
+    /// Maps a value slot to the column that it holds. It covers computed range-table entries, whose columns are the
+    /// results of a lower node.
     computed_columns_by_slot: HashMap<crate::Slot, (usize, i16)>,
     /// A cache of the results of `normalize` for the columns of computed range-table entries, keyed by entry and column
     /// index.
@@ -86,8 +87,8 @@ pub(super) struct SubPlanLabel {
 
 /// Where an EXPLAIN line gets the columns of a range-table entry from.
 pub(super) enum ColumnSource {
-    /// The columns come from a scan of this range-table entry, and are shown by name. It is the requested entry itself
-    /// or one of its inheritance children.
+    /// The columns come from a scan of this range-table entry, and are shown by name. The scanned entry is either the
+    /// one whose columns were looked up, or one of its inheritance children.
     Scan(usize),
     Values(Vec<Expr>),
 }
@@ -116,8 +117,8 @@ impl<'a> Layout<'a> {
         Ok(layout)
     }
 
-    /// Finds the line that produces a range-table entry's columns for line `at`. It searches that line's subtree first,
-    /// then those of its ancestors.
+    /// Finds the EXPLAIN line that produces a range-table entry's columns for the line with index `at`. The subtree
+    /// under `at` is searched first, then the subtrees of its ancestors.
     pub(super) fn column_source(&self, range: usize, at: usize) -> Option<(usize, &ColumnSource)> {
         let sources = self.column_sources.get(&range)?;
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
@@ -135,7 +136,8 @@ impl<'a> Layout<'a> {
         Some((values.get(usize::try_from(var.attno).ok()?.checked_sub(1)?)?, line))
     }
 
-    /// Returns the line that computes this line's output row, skipping pass-through lines.
+    /// Returns the EXPLAIN line that computes the output row of the line with index `at`. Lines that only pass their
+    /// input's row on are skipped.
     pub(super) fn computing_line(&self, mut at: usize) -> usize {
         while self.lines[at].is_pass_through {
             at = self.lines[at].inputs[0];

@@ -54,8 +54,8 @@ impl RelationNames {
     }
 }
 
-/// Gives the range-table entry for each ModifyTable node's new row the alias of the target table. Returns the new-row
-/// entries whose alias is not that of a table, such as EXCLUDED.
+/// Gives the target table's alias to each range-table entry that represents the new row of a ModifyTable node. Returns
+/// those new-row entries that have another alias, such as EXCLUDED.
 fn alias_new_row_entries(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
     let mut rows = Vec::from_iter(
         (0..plan.ranges.len()).filter(|at| matches!(plan.ranges[*at].kind, RangeKind::NewRow)),
@@ -76,8 +76,8 @@ fn alias_new_row_entries(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
     rows
 }
 
-/// Whether a node is the single row of a query without FROM, which counts as a FROM item. A Result that replaces
-/// provably empty items does not count.
+/// Whether a node produces the single row of a query without FROM. Such a node counts as a FROM item in EXPLAIN. A
+/// Result node that replaces provably empty FROM items does not.
 fn is_empty_from_clause(kind: &NodeKind) -> bool {
     let NodeKind::Result { child: None, one_time_filter } = kind else { return false };
     !one_time_filter

@@ -55,7 +55,7 @@ fn new_hint(text: String, kind: Result<HintKind, ErrorDetail>) -> Hint {
     Hint { text, kind, is_duplicate: false, is_used: false.into(), error }
 }
 
-/// Returns the kind and the target of a hint. If several hints have the same ones, the last hint wins.
+/// Returns the kind and the target of a hint. If several hints have the same kind and target, the last one wins.
 fn kind_and_target(kind: &HintKind) -> Option<(std::mem::Discriminant<HintKind>, Vec<String>)> {
     let mut names = match kind {
         HintKind::Scan { table, .. }

@@ -107,8 +107,8 @@ pub struct IndexInfo {
     pub valid: bool,
     /// Whether writes must maintain the index (`indisready`).
     pub ready: bool,
-    /// Whether the index is live (`indislive`). An update of a live index's columns must not be heap-only, even before
-    /// the index is maintained.
+    /// Whether the index is live (`indislive`). An update that changes a column of a live index must not be heap-only
+    /// (HOT), even if writes do not maintain the index yet.
     pub live: bool,
     /// The predicate of a partial index (`Var`s name range-table entry 0).
     pub predicate: Option<Expr>,
@@ -121,8 +121,8 @@ pub struct IndexInfo {
 }
 
 impl IndexInfo {
-    /// Whether an index expression or the predicate has a cast whose result a setting or DDL can change. The entries
-    /// that a row should have may then change as well.
+    /// Whether an index expression or the predicate has a cast whose result can change with a setting or through DDL.
+    /// If so, the index entries computed for a row may change too.
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.

@@ -54,11 +54,11 @@ pub struct PlannerSettings {
     /// Whether every row is rechecked before it is changed or locked, as after a concurrent update
     /// (`redoubt.recheck_all_rows`).
     pub rechecks_all_rows: bool,
-    /// Whether nested loops and data changes always compute rows ahead, as they otherwise do only for uncached pages
-    /// (`redoubt.always_look_ahead`).
+    /// Whether nested loops and data changes always compute rows in advance (`redoubt.always_look_ahead`). Normally
+    /// they do so only when pages are not cached.
     pub always_computes_rows_ahead: bool,
-    /// The maximum number of entries that an index scan copies at first, and of rows that it fetches in one visit to a
-    /// page (`redoubt.batch_rows`).
+    /// The maximum batch size of an index scan (`redoubt.batch_rows`). It limits both the first batch of index entries
+    /// that the scan copies, and the rows that it fetches in one visit to a page.
     pub batch_rows: usize,
     /// The statement's hints. This is not a user setting.
     pub hints: Option<std::sync::Arc<crate::hints::Hints>>,

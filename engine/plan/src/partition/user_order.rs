@@ -66,8 +66,9 @@ impl BoundRanks {
 }
 
 impl PartitionLookup {
-    /// Builds the lookup for the first `count` bounds. Values with a user-defined order are replaced by their ranks in
-    /// all of `bounds`, so that the remaining bounds can be compared with the lookup too.
+    /// Builds the partition lookup for the first `count` entries of `bounds`. Values with a user-defined order are
+    /// replaced by their ranks in that order. The replacement covers all of `bounds`, so that the remaining bounds can
+    /// be compared with the lookup too.
     ///
     /// # Errors
     /// Fails if a user-defined comparison function fails.

@@ -25,7 +25,7 @@ pub(super) fn runs_once(link: &SubLink) -> bool {
 }
 
 /// Whether a query may have side effects, so that it matters how often or how far it runs. Reading a materialized WITH
-/// query counts as one, because the calls in that query are not visible here.
+/// query counts as a side effect, because this function cannot see the calls in the WITH query.
 pub(crate) fn may_have_side_effects(query: &mut Query) -> bool {
     properties::is_volatile_query(query)
         || reads_ctes(query)
@@ -97,9 +97,9 @@ pub(crate) fn is_false_or_null(condition: &Expr) -> bool {
     matches!(constant_bool(condition), Some(None | Some(false)))
 }
 
-/// Whether the expression is certain to be NULL when the columns and parameters selected by `is_null` are NULL. A
-/// result of false does not count, because NOT and other functions can turn it into true. For conditions, the weaker
-/// `rejects_nulls` suffices.
+/// Whether the expression is certain to be NULL when the columns and parameters selected by `is_null` are NULL. It is
+/// not enough for the expression to be false, because NOT and other functions can turn false into true. For conditions,
+/// the weaker `rejects_nulls` suffices.
 pub fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
     let null = |arg: &Expr| yields_null(arg, is_null);
     match expr {
@@ -155,8 +155,9 @@ pub(crate) fn expand_array_comparison(call: &Call) -> Option<impl ExactSizeItera
     }))
 }
 
-/// Replaces the `CaseTest` in a WHEN of a simple CASE, in an array element cast, or in a comparison with a subquery's
-/// column. Nested expressions of these kinds keep their own test values.
+/// Replaces the `CaseTest` node, which stands for the tested value, by `value`. `expr` is a WHEN of a simple CASE, an
+/// array element cast, or a comparison with a subquery's column. Nested expressions of these kinds keep their own
+/// `CaseTest` nodes.
 pub(crate) fn replace_case_test(expr: &mut Expr, value: &mut dyn FnMut(ColumnType) -> Expr) {
     visit::rewrite(expr, 0, &mut |node, _| {
         match node {

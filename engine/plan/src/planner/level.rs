@@ -39,8 +39,8 @@ pub(crate) struct Level {
     pub from_rels: RelSet,
     /// The range-table entries of this level.
     pub local_ranges: RelSet,
-    /// The relations that have a hidden presence column. Placeholders read it to find out whether an outer join has
-    /// null-extended the relation.
+    /// The relations that have a hidden presence column, which is true unless an outer join has null-extended the
+    /// relation. Placeholders (computed columns of pulled-up subqueries) read it to decide whether they are NULL.
     pub placeholder_rels: RelSet,
     /// The restrictions of each FROM item that is an inheritance tree or a partitioned table.
     pub inheritance_restrictions: Vec<(usize, Vec<Rc<Clause>>)>,
@@ -82,8 +82,8 @@ pub(crate) struct SpecialJoin {
     pub join_type: JoinType,
     /// Whether the join's condition rejects rows whose left side is all NULL.
     pub is_left_strict: bool,
-    /// Whether a pushed-down condition above this join reads its nullable side, which prevents it from commuting with
-    /// upper joins (PostgreSQL's `delay_upper_joins`).
+    /// Whether a pushed-down condition above this join reads the join's nullable side. If so, the join cannot commute
+    /// with upper joins (PostgreSQL's `delay_upper_joins`).
     pub delays_upper_joins: bool,
     /// For a semi join on equalities whose right side can be deduplicated, the operator and right-side expression of
     /// each key.
@@ -115,14 +115,15 @@ pub(crate) struct BaseRel {
     pub unique_column: Option<i16>,
     /// For a LATERAL subquery whose result may be cached, the outer columns that the result depends on.
     pub memoize_keys: Vec<Expr>,
-    /// A copy of the subquery from before it was planned, if it may be planned again with join conditions or for `min`
-    /// and `max`.
+    /// For a subquery, a copy made before it was planned. The copy is kept if the subquery may be planned again, either
+    /// with join conditions pushed into it or for the MIN/MAX optimization.
     pub saved_subquery: Option<Box<crate::planner::path::parameterized_subquery::SavedSubquery>>,
     /// For a subquery, the serial numbers of the OR clauses whose implied restrictions were pushed into it.
     pub pushed_or_clauses: Vec<usize>,
     /// The relations of this query level that this relation refers to laterally.
     pub lateral_relids: RelSet,
-    /// Whether placeholders read the relation's hidden presence column, which its scan must then set.
+    /// Whether the relation's scan must set a hidden column to true. Computed columns of pulled-up subqueries
+    /// (placeholders) read that column to detect null extension by an outer join.
     pub has_presence_column: bool,
     pub paths: Vec<Rc<Path>>,
 }
@@ -157,7 +158,7 @@ impl BaseRel {
 /// The kind of a base relation.
 #[derive(Debug)]
 pub(crate) enum BaseKind {
-    /// The relation has not been examined yet, because that needs its conditions, which are not known yet.
+    /// The kind of the relation is not known yet. It is determined once the relation's conditions are known.
     Undetermined,
     Table {
         relid: redoubt_functions::Oid,

@@ -50,8 +50,8 @@ pub(crate) struct Path {
     pub kind: PathKind,
     /// The base relations that the path covers.
     pub relids: RelSet,
-    /// The relations whose current row the path needs as parameters. If there are any, the path can only be the inner
-    /// side of a nested loop over them.
+    /// The relations whose current row the path needs as parameters. If there are any, the path can only be used on the
+    /// inner side of a nested loop that has them on its outer side.
     pub required_outer: RelSet,
     pub rows: f64,
     pub startup_cost: f64,
@@ -61,7 +61,7 @@ pub(crate) struct Path {
     pub order: Vec<PathKey>,
 }
 
-/// One key of an order, in canonical form: equal keys have the same class.
+/// One key of a sort order, in canonical form. Keys that are known to be equal have the same equivalence class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PathKey {
     /// Number of the equivalence class of the sorted expression.
@@ -327,8 +327,8 @@ pub(crate) enum BitmapKind {
     Or(Vec<Rc<BitmapPath>>),
 }
 
-/// Describes an aggregation. Its outputs form a computed range-table entry: the keys, the functionally dependent
-/// columns, the aggregate calls and the GROUPING() masks, in that order.
+/// Describes an aggregation. Upper nodes read its outputs as the columns of an added range-table entry. These columns
+/// are the keys, the functionally dependent columns, the aggregate calls and the GROUPING() masks, in that order.
 #[derive(Clone, Debug)]
 pub(crate) struct AggregateSpec {
     pub range: usize,

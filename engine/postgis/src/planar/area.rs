@@ -65,9 +65,9 @@ impl AreaIndex {
     }
 }
 
-/// Returns a polygon side's contribution to the winding number around a point within the side's Y range: 1 if the side
-/// passes east of the point going up, -1 if it does so going down, and otherwise 0. The side's upper end point is
-/// excluded. Returns `None` if the point is on the side.
+/// Returns one polygon side's contribution to the winding number around the point `at`, which must be within the side's
+/// Y range. The result is 1 if the side passes east of `at` going up, -1 if it does so going down, and otherwise 0. The
+/// side's upper end point is excluded. Returns `None` if `at` is on the side.
 fn ray_crossing(Line { start, end }: Line, at: Coord) -> Option<isize> {
     if start.x.max(end.x) < at.x {
         return Some(0);

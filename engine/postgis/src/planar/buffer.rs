@@ -19,13 +19,13 @@ use redoubt_functions::{interrupts, memory};
 use rustc_hash::FxHashMap;
 use std::f64::consts::{FRAC_PI_2, PI, TAU};
 
-/// The number of inner loops up to which a buffer's outline is always processed in one piece, even if the loops all
-/// intersect each other. An inner loop is a place where the outline goes back to the path, at an inner corner between
-/// short segments.
+/// A buffer's outline with at most this many inner loops is always processed in one piece, even if the loops all
+/// intersect. An inner loop arises at an inner corner between short segments, where the outline detours back to the
+/// path being buffered.
 const MAX_LOOPS_WITHOUT_DENSITY_CHECK: usize = 32;
-/// The maximum average number of inner loops (places where a buffer's outline goes back to the path) per grid square,
-/// where a square's side is the buffer width. A path that exceeds it, and has more than
-/// [`MAX_LOOPS_WITHOUT_DENSITY_CHECK`] loops, is buffered in pieces.
+/// The density of inner loops above which a path is buffered in pieces, if it also has more than
+/// [`MAX_LOOPS_WITHOUT_DENSITY_CHECK`] loops. An inner loop is a place where the buffer's outline detours back to the
+/// path. Density is the average number of loops per grid square, whose side is the buffer width.
 const MAX_INNER_LOOP_DENSITY: usize = 12;
 const SEGMENTS_PER_PIECE: usize = 12;
 /// If the offset lines of two consecutive segments end closer together than this fraction of the width, they share one
@@ -143,8 +143,8 @@ impl BufferBuilder {
     }
 
     /// Removes narrow concavities from the left side of a long path, by connecting the vertices on either side of each.
-    /// The connection is no longer than one segment of a rounded corner. However deep the concavity is, this moves the
-    /// buffer's outline by no more than such a segment deviates from the true arc.
+    /// The connection is no longer than one of the segments that approximate a rounded corner. So however deep the
+    /// concavity is, the buffer's outline moves by no more than the error of that approximation.
     fn skip_concavities(&self, path: &[Coord]) -> Vec<Coord> {
         if !self.skips_concavities || path.len() <= MAX_LOOPS_WITHOUT_DENSITY_CHECK {
             return path.to_vec();

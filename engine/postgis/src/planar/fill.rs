@@ -1,5 +1,5 @@
-//! Builds polygons from noded rings. A plane sweep computes the winding numbers on both sides of each segment. The
-//! segments that have one filled and one empty side are then joined into rings.
+//! Builds polygons from noded rings, which intersect only at vertices. A plane sweep computes the winding numbers on
+//! both sides of each segment. The segments that have one filled and one empty side are then joined into rings.
 //!
 //! `geo`'s overlay is not used because it moves every vertex, cannot be cancelled, and may need far more memory than
 //! its input.
@@ -23,8 +23,8 @@ pub type FillRule = fn(i32) -> bool;
 pub const CLOCKWISE_RULE: FillRule = |winding| winding < 0;
 pub const NON_ZERO_RULE: FillRule = |winding| winding != 0;
 
-/// Returns the area selected by `is_filled`, which receives the winding numbers of the first `subjects` rings and of
-/// the remaining rings. Shells in the result are clockwise.
+/// Returns the area in which `is_filled` is true. `rings` holds two sets: the first `subjects` rings, and the rest.
+/// `is_filled` receives a point's winding number for each set. Shells in the result are clockwise.
 pub fn overlay_rings(
     rings: &[LineString],
     subjects: usize,
@@ -63,8 +63,8 @@ pub fn enclosed_area(rings: &[LineString], fill: FillRule, start: RingStart) -> 
     Ok(sort_in_input_order(polygons, &rings, &Nodes::from_paths(&rings), start))
 }
 
-/// Returns the error for rings that are not fully noded. This can happen because orientation tests are inexact when
-/// products of coordinates underflow.
+/// Returns the error for rings that still intersect at a point other than a vertex. This can happen because orientation
+/// tests are inexact when products of coordinates underflow.
 pub fn not_noded_error() -> PgError {
     error("could not find all crossings of this geometry")
 }

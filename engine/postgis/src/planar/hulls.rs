@@ -42,8 +42,8 @@ pub fn hull_corners(parts: &PlanarParts) -> Vec<Coord> {
     corners
 }
 
-/// Returns one half of a convex hull: its vertices to the left of the line from the first input point to the last,
-/// excluding the last point (Andrew, 1979).
+/// Returns one half of a convex hull (Andrew, 1979): the hull vertices to the left of the line from the first input
+/// point to the last. The last point is not included.
 fn half_hull<'a>(sites: impl Iterator<Item = &'a Coord>) -> Vec<Coord> {
     let mut corners = Vec::new();
     for &next in sites {

@@ -39,8 +39,8 @@ pub fn node_paths(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     Err(not_noded_error())
 }
 
-/// Adds vertices on the integer grid to `paths`, so that they intersect only at vertices. A vertex may be off the grid
-/// where an intersection was too imprecise to find its cell.
+/// Adds vertices on the integer grid to `paths`, so that the paths intersect only at vertices. An added vertex may lie
+/// off the grid if the intersection could not be computed precisely enough to determine its grid cell.
 pub fn node_on_grid(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     node_paths(&snap_round(paths)?)
 }

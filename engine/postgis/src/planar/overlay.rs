@@ -1,7 +1,8 @@
 //! Intersection, union, difference and symmetric difference of shapes of any dimension.
 //!
-//! Both shapes are noded together, and `fill` builds the polygons of the result. Each edge and point is then kept or
-//! dropped depending on which inputs contain it. It is also dropped if a result part of higher dimension covers it.
+//! First, a vertex is added wherever the shapes' paths intersect (noding). The module `fill` then builds the polygons
+//! of the result. Each edge and point is kept or dropped depending on which inputs contain it. It is also dropped if a
+//! result part of higher dimension covers it.
 
 use super::fill::{RingStart, overlay_rings, sort_in_input_order};
 use super::noding::{Nodes, node_on_grid, node_paths, round_to_grid};
@@ -152,8 +153,9 @@ fn simplify_outside_bbox(parts: &PlanarParts, window: BBox) -> PlanarParts {
     }
 }
 
-/// Replaces runs of vertices that lie beyond the same side of `window` by direct segments, and counts these in
-/// `shortcuts`. The corner at the smallest vertex is kept, because it determines a ring's orientation.
+/// Shortens a path outside `window`: each run of vertices beyond the same side of `window` is replaced by a direct
+/// segment. `shortcuts` counts these replacements. The corner at the path's smallest vertex is kept, because it
+/// determines a ring's orientation.
 fn shorten_outside_bbox(LineString(path): &LineString, window: BBox, shortcuts: &mut usize) -> LineString {
     let ([left, bottom], [right, top]) = (window.lower(), window.upper());
     let beyond = |at: Coord| {
@@ -243,8 +245,8 @@ fn replace_paths(parts: &PlanarParts, paths: &mut impl Iterator<Item = LineStrin
     PlanarParts { points: Vec::new(), lines, polygons: parts.polygons.iter().filter_map(polygon).collect() }
 }
 
-/// Returns the noded rings, oriented with the interior on the right. The interior side is determined from the original
-/// rings, because noding may leave spikes.
+/// Returns the rings of `noded`, a copy of `original` with vertices added at intersections, oriented with the interior
+/// on the right. The interior side is determined from `original`, because adding the vertices may leave spikes.
 fn oriented_rings(original: &PlanarParts, noded: &PlanarParts) -> impl Iterator<Item = LineString> {
     original
         .polygons

@@ -228,7 +228,8 @@ impl IndexedShape {
         Ok(false)
     }
 
-    /// Returns the first vertex of some point, line or ring of either shape, if it lies in the other shape's polygons.
+    /// Returns a vertex of one shape that lies in the other shape's polygons, trying both directions. Only the first
+    /// vertex of each point, line and ring is tested.
     pub fn enclosed_vertex(&self, other: &IndexedShape) -> PgResult<Option<Coord>> {
         match self.first_point_with_coverage(other.parts.first_vertices(), true)? {
             None => other.first_point_with_coverage(self.parts.first_vertices(), true),

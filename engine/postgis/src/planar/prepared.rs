@@ -13,8 +13,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 const MAX_ENTRIES: usize = 16;
-/// The maximum total size of cached stored values that no row refers to any more. Their indexes take about ten times as
-/// much memory.
+/// The size limit for geometries that stay in the statement's cache although no row refers to them any more. It counts
+/// their stored bytes; their indexes take about ten times as much memory.
 const MAX_UNREFERENCED_BYTES: usize = 4 << 20;
 
 /// A cache entry: a geometry's stored bytes, and its decoded and indexed form.

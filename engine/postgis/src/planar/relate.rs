@@ -69,9 +69,9 @@ fn format_matrix(cell: impl Fn(CoordPos, CoordPos) -> Dimensions) -> String {
     LOCATIONS.into_iter().flat_map(|in_a| LOCATIONS.map(|in_b| letter(in_a, in_b))).collect()
 }
 
-/// Returns the dimensions of the parts of a shape's interior and boundary that lie outside `other`. Both shapes are
-/// split into one layer per dimension. `leaves_each` returns true for a layer that no single layer of `other` covers.
-/// Several layers of `other` may still cover it together.
+/// Returns the dimensions of the parts of `shape`'s interior and boundary that lie outside `other`. Both shapes are
+/// viewed as layers, one per dimension. Only the layers of `shape` for which `leaves_each` is true are examined: those
+/// that no single layer of `other` covers. Several layers of `other` may still cover one together.
 fn dimensions_outside(
     shape: &PreparedGeometry,
     other: &IndexedShape,

@@ -11,8 +11,8 @@ use rstar::primitives::{GeomWithData, Rectangle};
 
 const SEGMENTS_PER_RUN: usize = 16;
 
-/// Calls `visit`, with the earlier segment first, for each pair of segments whose bounding boxes intersect and of which
-/// at least one satisfies `is_selected`. Pairs that share only a vertex may be skipped.
+/// Calls `visit` for each pair of segments whose bounding boxes intersect, passing the earlier segment first. A pair is
+/// visited only if at least one of its segments satisfies `is_selected`. Pairs that share only a vertex may be skipped.
 pub fn for_each_candidate_pair(
     paths: &[LineString],
     is_selected: impl Fn(Line) -> bool,

@@ -93,8 +93,9 @@ pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<S
     })
 }
 
-/// Simplifies a path with the Douglas-Peucker algorithm. Before a range of segments is replaced by one, `shortcut` is
-/// called with the range and the number of splits that led to it, and can return false to prevent the replacement.
+/// Simplifies a path with the Douglas-Peucker algorithm. `shortcut` is called before a range of segments is replaced by
+/// a single segment, and can return false to prevent that. It receives the range, and the number of splits that led to
+/// the range.
 fn douglas_peucker(
     path: &[Coord],
     tolerance: f64,

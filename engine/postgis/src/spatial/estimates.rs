@@ -39,7 +39,8 @@ enum CoordinateSpace {
 /// A histogram cell: a group of values whose centers are assumed to be uniformly distributed over a box.
 struct HistogramCell {
     row_fraction: f64,
-    /// For each axis: the minimum center, the maximum center, and half of the values' mean length.
+    /// For each axis: the minimum and the maximum center of the bounding boxes in this histogram cell, and half of the
+    /// boxes' mean length.
     axes: [[f64; 3]; 3],
 }
 

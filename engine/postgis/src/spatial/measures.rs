@@ -28,8 +28,9 @@ pub fn area(shape: &Shape, earth: Spheroid) -> PgResult<f64> {
     signed_rings(shape).try_fold(0.0, |sum, (sign, ring)| Ok(sum + sign * signed_area(ring, earth)?.abs()))
 }
 
-/// Returns the centroid, as a mean direction: of the points for point sets, of the edges' end points weighted by length
-/// for lines, and of a fan of triangles weighted by area for polygons.
+/// Returns the centroid, as a mean of directions from the Earth's center. For a point set, the points are averaged. For
+/// lines, the edges' end points are averaged, weighted by edge length. For polygons, a fan of triangles is averaged,
+/// weighted by area.
 pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
     let total =
         |path: &[Coord]| path.iter().fold(Vector::default(), |sum, at| sum + Vector::from_lon_lat(*at));

@@ -106,7 +106,7 @@ pub fn evaluate_box_operator<const N: usize>(a: Extent<N>, strategy: i16, b: Ext
     }
 }
 
-/// Whether a bounding box operator could be true for `b` and some box contained in `around`. See
+/// Whether some box inside `around` could satisfy a bounding box operator with `b` as the other operand. See
 /// [`evaluate_box_operator`].
 pub fn may_match_inner_box<const N: usize>(around: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
     let opposite = match strategy {

@@ -200,8 +200,9 @@ impl Ring {
             != (crossings % 2 == 1)
     }
 
-    /// Whether the ring contains a point, determined by area. The triangles from the point's antipode to the edges add
-    /// up to the region that does not contain the point. Each term is half of a triangle's signed area.
+    /// Whether the ring contains a point, determined by area. Each edge forms a triangle with the point's antipode. The
+    /// triangles' signed areas add up to the area of the side of the ring that does not contain the point. Each term of
+    /// the sum is half of a triangle's signed area.
     fn contains_by_area(&self, at: Vector) -> bool {
         let half_area = |Edge(a, b)| at.dot((a - at).cross(b - at)).atan2((a - at).dot(b - at));
         let sum: f64 = edges(&self.points).map(half_area).sum();

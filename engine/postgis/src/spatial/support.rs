@@ -15,8 +15,8 @@ const SUPPORT_FUNCTION_NAME: &str = "postgis_index_supportfn";
 const BOXES_OVERLAP: ImpliedCondition = ImpliedCondition { operator: "&&", expand_function: None };
 const BOXES_WITHIN_DISTANCE: ImpliedCondition =
     ImpliedCondition { operator: "&&", expand_function: Some("st_expand") };
-/// The n-dimensional index condition implied by a distance predicate on X and Y. `&&&` compares all ordinates that both
-/// operands have, so the ordinates that the predicate ignores are removed from one operand.
+/// The n-dimensional index condition implied by a distance predicate on X and Y. The condition uses `&&&`, which
+/// compares all ordinates that both operands have. The predicate ignores Z and M, so they are removed from one operand.
 const BOXES_WITHIN_XY_DISTANCE: ImpliedCondition =
     ImpliedCondition { operator: "&&&", expand_function: Some("_st_expand_xy") };
 const BOXES_WITHIN_XYZ_DISTANCE: ImpliedCondition =

@@ -108,8 +108,8 @@ impl SphericalShape {
         Ok(best)
     }
 
-    /// Whether no point of `other` lies outside this geography. Between two points where the outlines intersect, it is
-    /// enough to test one point.
+    /// Whether no point of `other` lies outside this geography. Each edge of `other` is split where it meets this
+    /// geography's outline. Each piece is then wholly inside or outside, so testing its midpoint is enough.
     pub fn covers(&self, other: &SphericalShape) -> PgResult<bool> {
         for edge in other.all_paths().flat_map(edges) {
             for piece in self.split_at_contacts(edge)? {

@@ -204,7 +204,8 @@ impl ReferenceSystem {
         })
     }
 
-    /// Chooses the best datum shift for a position. Returns its offset, and its datum unless that is WGS 84.
+    /// Chooses the best datum shift to WGS 84 for a position. Returns the shift's longitude and latitude offsets, and a
+    /// longitude/latitude system on the shift's datum. That system is `None` if the datum is WGS 84.
     fn choose_datum_shift(&self, env: &dyn Env, (x, y, _): Position) -> PgResult<([f64; 2], Option<&Proj>)> {
         let all = || self.datum_shifts.iter().zip(&self.shifted_systems);
         let best = |with_grid: bool| {

@@ -1,6 +1,6 @@
-//! Activation records of PL/pgSQL functions. Each holds the compiled programs for a function's expressions and casts,
-//! linked to its variables, and is reused across calls. Programs that run no user code and read no table
-//! (self-contained programs) are all validated by a single check; see the README.
+//! Activation records of PL/pgSQL functions. Each holds a function's compiled expressions and casts, linked to its
+//! variables, and is reused across calls. A compiled expression that runs no user code and reads no table is called
+//! self-contained. One check validates all of those at once; see the README.
 
 use super::expression::{PlannedVariableType, Value};
 use super::machine::Machine;
@@ -21,8 +21,8 @@ use std::sync::Arc;
 /// The maximum number of unused activation records (variable storage and compiled expressions) that a function caches
 /// for later calls. Only a recursive function has more than one.
 const MAX_IDLE_ACTIVATIONS: usize = 32;
-/// The generation number of a compiled expression that must be validated individually before each run, instead of
-/// together with the function's other expressions. Real generation numbers start after this value.
+/// The generation number of a compiled expression that must be validated individually before each run. Other
+/// expressions are validated together, and share a generation number greater than this value.
 const NO_GENERATION: u64 = 0;
 /// The value of `Machine::verified_generation` while the catalogs, search path, user or settings may have changed since
 /// the function's compiled expressions were last validated.
@@ -35,11 +35,11 @@ pub(super) type CastKey = ((Oid, i32), (Oid, i32));
 /// storage. Later calls reuse it.
 #[derive(Default)]
 pub(super) struct Activation {
-    /// The function's variables, followed by the working slots of its compiled expressions. During a call they are
-    /// moved into the interpreter state (`Machine`).
+    /// The function's variables, followed by the intermediate values of its compiled expressions. During a call they
+    /// are moved into the interpreter state (`Machine`).
     values: Vec<Datum>,
-    /// The compiled programs that are linked to this record's variables: first those of the expressions, by program
-    /// index, then those of the casts.
+    /// The compiled expressions and casts that are linked to this record's variables. The expressions come first, each
+    /// at its `program_index`, and the casts follow.
     programs: Vec<Option<Box<ActivationProgram>>>,
     cast_keys: Vec<CastKey>,
     /// The catalog state, search path, user and settings under which the compiled expressions of the current
@@ -86,7 +86,8 @@ impl EnvironmentSnapshot {
 }
 
 impl CompiledFunction {
-    /// Returns an unused or new activation record for a call, and its value slots, with all variables set to NULL.
+    /// Returns an unused or new activation record (variable storage and compiled expressions) for a call. Also returns
+    /// the record's array of values, with all variables set to NULL.
     pub(super) fn acquire_activation(&self) -> (Box<Activation>, Vec<Datum>) {
         let idle = self.idle_activations.lock().pop();
         let mut activation = idle.unwrap_or_else(|| {
@@ -98,7 +99,8 @@ impl CompiledFunction {
         (activation, values)
     }
 
-    /// Returns an activation record and its value slots to the function's cache, for reuse by a later call.
+    /// Puts an activation record (variable storage and compiled expressions) and its array of values back into the
+    /// function's cache, for reuse by a later call.
     pub(super) fn release_activation(&self, mut activation: Box<Activation>, mut values: Vec<Datum>) {
         values[..self.variables.len()].iter_mut().for_each(|value| value.set(Datum::Null));
         activation.values = values;
@@ -172,8 +174,8 @@ impl Machine<'_> {
         self.activation.validated_environment.as_ref().is_some_and(|stamp| stamp.matches(env))
     }
 
-    /// Runs a compiled expression for which `is_program_verified` returned true. Returns the slot that holds its result
-    /// until `take_output` is called, and the result type.
+    /// Runs a compiled expression for which `is_program_verified` returned true. Returns the result's index in the
+    /// call's array of values, and the result type. The result stays there until `take_output` is called.
     #[inline(always)]
     pub fn run_verified_program(&mut self, number: usize) -> PgResult<(Slot, ColumnType)> {
         let linked = self.activation.linked_program(number);
@@ -199,13 +201,13 @@ impl Machine<'_> {
         Value { datum: std::mem::replace(&mut self.values[slot], Datum::Null), ty }
     }
 
-    /// Returns the slots for those input columns of a program that are not variables.
+    /// Returns the storage for those inputs of a compiled expression that are not PL/pgSQL variables.
     pub fn extra_input_slots(&mut self, number: usize) -> &mut [Datum] {
         &mut self.values[self.activation.linked_program(number).program.copied_column_slots()]
     }
 
-    /// Links a compiled expression to the call's variables, and stores it at index `number`. Its first input columns
-    /// are `variables`. Does nothing if it is already there.
+    /// Links a compiled expression to the call's variables, and stores it at index `number`. The expression's first
+    /// input columns are read from `variables`. Does nothing if the same expression is already stored there.
     pub fn link_program(
         &mut self,
         number: usize,
@@ -231,8 +233,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Records that a compiled expression that needs no snapshot is valid in the cached statement scope. No user code
-    /// may have run since that scope was created.
+    /// Records that a compiled expression has been found valid in the cached statement scope. The expression must need
+    /// no snapshot. The caller must ensure that no user code has run since that scope was created.
     pub fn mark_program_verified(
         &mut self,
         number: usize,

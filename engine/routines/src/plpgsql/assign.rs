@@ -134,8 +134,8 @@ impl Machine<'_> {
             .and_then(|code| code.subscript))
     }
 
-    /// Returns the type of the variable or field that the steps lead to, or `None` unless they all name existing
-    /// fields.
+    /// Returns the type of a variable, or of the nested field that `places` selects in it. Returns `None` unless every
+    /// item of `places` names an existing field.
     fn type_at_path(&mut self, slot: Slot, places: &[ResolvedStep]) -> Option<ColumnType> {
         let mut ty = self.variable_type(slot);
         for (depth, place) in places.iter().enumerate() {
@@ -320,7 +320,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Updates a row value to its type's current columns. A row that was read from a table column has no column names.
+    /// Updates a row value to its type's current columns. This also supplies the column names, which a row that was
+    /// read from a table column lacks.
     fn update_row_columns(&mut self, row: &mut Arc<RecordValue>) -> PgResult<()> {
         let is_triggers = self
             .trigger_table_row_type

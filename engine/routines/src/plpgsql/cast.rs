@@ -22,8 +22,8 @@ pub(super) const UNKNOWN_TYPE: ColumnType = ColumnType { type_oid: types::UNKNOW
 pub(crate) struct CastCache(RefCell<FxHashMap<CastKey, Arc<CompiledCast>>>);
 
 struct CompiledCast {
-    /// The conditions under which the cast remains valid. `None` if other sessions were changing the catalogs, in which
-    /// case it is used only once.
+    /// The conditions under which the compiled cast remains valid. `None` if other sessions were changing the catalogs
+    /// during compilation. The cast is then used only once.
     validity_conditions: Option<PlanConditions>,
     /// The compiled cast. `None` if the value must be converted through its text form.
     program: Option<Arc<RowProgram>>,

@@ -39,8 +39,8 @@ pub(super) struct InputVariable {
 /// An SQL expression or statement in a PL/pgSQL body.
 pub(super) struct Expression {
     pub origin: SqlFragment,
-    /// The index of this expression's compiled program in a call's activation record. If the expression appends to an
-    /// array, the next index is the program for the appended element.
+    /// The index at which a call stores the compiled form of this expression. If the expression appends to an array,
+    /// the next index holds the compiled form of the appended element.
     pub program_index: usize,
     /// If the expression is a row constructor, a bit mask of those among its first 64 fields that are untyped literals.
     pub untyped_field_mask: u64,
@@ -218,7 +218,7 @@ impl Expression {
         if self.mentions_system_column { &machine.system_column_rows } else { &[] }
     }
 
-    /// Whether the variables still have the types in `shapes`, which a plan was built for.
+    /// Whether the variables still have the types for which a plan was built. `shapes` lists those types.
     fn matches_variable_types(&self, machine: &Machine<'_>, shapes: &[PlannedVariableType]) -> bool {
         if machine.transition_tables.is_empty()
             && shapes.iter().all(|shape| matches!(shape, PlannedVariableType::Fixed))
@@ -363,7 +363,7 @@ impl Expression {
     }
 
     /// Whether to try a custom plan instead of the generic one. Never true for a plan with a constant such as `'now'`,
-    /// which replanning would evaluate again.
+    /// because replanning would change that constant's value.
     fn prefers_custom_plan(&self, machine: &Machine<'_>, generic: &CachedPlan) -> bool {
         let planned = &generic.planned;
         let pays = planned.reads_many_partitions()

@@ -1,8 +1,8 @@
 //! FOR loops over the rows of a query.
 //!
-//! Where the transaction cannot end, PostgreSQL fetches a loop's rows in batches before it runs the body for them. This
-//! is observable if the query locks rows or calls functions with side effects, so such queries are fetched in the same
-//! batches here.
+//! If a loop cannot commit or roll back, PostgreSQL fetches its rows in batches, and runs the body only after fetching
+//! each batch. This is observable if the query locks rows or calls functions with side effects, so such queries are
+//! fetched in the same batches here.
 
 use super::loop_queries::LoopQueryHandle;
 use super::machine::{Machine, RunningQuery};
@@ -152,9 +152,9 @@ fn detect_side_effects(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool
 }
 
 impl<'s> Machine<'s> {
-    /// Registers a loop's query with the session. Its rows might later have to be materialized in the middle of one of
-    /// the body's statements, where side effects are not allowed. A query with side effects is therefore materialized
-    /// now.
+    /// Registers a FOR loop's query with the session. A statement in the loop's body may later force the query's
+    /// remaining rows to be materialized. The query must not have side effects in the middle of that statement. A query
+    /// with side effects is therefore materialized now.
     fn register_loop_query(&mut self, running: RunningQuery<'s>) -> PgResult<LoopQueryHandle<'s>> {
         let plan = running.statement.plan();
         let is_visible = !plan.read_only || has_side_effects(&running.scope, plan)?;

@@ -31,8 +31,8 @@ enum LoopQueryState {
     /// The query has ended, and its remaining rows are stored. The second field is the number of rows that the
     /// statement returned or modified.
     Materialized(Box<StoredRows>, u64),
-    /// Materializing the loop's remaining rows failed with this error. The loop raises it at its next fetch, because
-    /// the error may not have been raised elsewhere: the planner ignores some errors of the functions that it calls.
+    /// Materializing the loop's remaining rows failed with this error, which the loop raises at its next fetch. The
+    /// original error may have been swallowed, because the planner ignores some errors of the functions that it calls.
     Failed(PgError),
     /// The entry has been temporarily taken out in order to run its query.
     InUse,
@@ -45,7 +45,8 @@ struct RunningLoopQuery {
     meter: NestedUsageMeter,
     /// The functions that the statement has called; see [`StatementScope::swap_called_functions`].
     called_functions: Vec<(Oid, Oid)>,
-    /// The nesting depths when the loop started: of code running as an object's owner, and of subtransactions.
+    /// Two nesting depths at the start of the loop: the depth of code that runs as an object's owner, and the
+    /// subtransaction depth.
     nesting_at_start: (u32, usize),
 }
 

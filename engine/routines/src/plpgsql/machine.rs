@@ -24,7 +24,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The current position in a PL/pgSQL call, which the functions that it calls include in their reported context.
+/// The current position in a PL/pgSQL call. Functions called from there include this position in the context that they
+/// report.
 pub(crate) struct CallFrame {
     pub function: Arc<CompiledFunction>,
     pub line: u32,
@@ -37,19 +38,20 @@ pub(crate) struct CallFrame {
 pub(super) struct Machine<'s> {
     pub caller: Caller<'s>,
     pub function: &'s Arc<CompiledFunction>,
-    /// The function's variables, followed by the working slots of its compiled expressions.
+    /// The function's variables, followed by the intermediate values of its compiled expressions.
     pub values: Vec<Datum>,
     pub activation: Box<Activation>,
     /// The environment of the calling statement.
     pub caller_env: Option<&'s StatementEnv<'s>>,
-    /// The generation number of the call's compiled expressions that are known to be valid in the current environment,
-    /// or `UNVERIFIED_GENERATION` if the environment may have changed.
+    /// The call's compiled expressions that carry this generation number are known to be valid. It is
+    /// `UNVERIFIED_GENERATION` if the catalogs, search path, user or settings may have changed since they were
+    /// validated.
     pub verified_generation: Cell<u64>,
     /// The environment in which the call's compiled expressions were last verified. `None` if they were verified in
     /// `cached_scope`.
     pub verified_env: Option<&'s StatementEnv<'s>>,
-    /// Whether `cached_scope` is still up to date, because only expressions that run no user code and read no table
-    /// have run since it was created.
+    /// Whether `cached_scope` is still up to date. It stays so as long as the call only evaluates expressions that run
+    /// no user code and read no table.
     pub is_scope_fresh: Cell<bool>,
     /// Whether the call's [`CallFrame`] already shows the current statement.
     is_frame_current: Cell<bool>,
@@ -179,8 +181,8 @@ impl<'s> Machine<'s> {
         self.values[slot] = value.datum;
     }
 
-    /// Returns the cached statement scope, creating one if there is none. It may be old, so it is only sufficient for
-    /// code that reads nothing but variables.
+    /// Returns the cached statement scope, creating one if there is none. The scope may be out of date, so it is only
+    /// sufficient for code that reads nothing but variables.
     pub fn cached_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
         if let Some(scope) = &self.cached_scope {
             self.before_user_code();
@@ -233,9 +235,8 @@ impl<'s> Machine<'s> {
         self.is_frame_current.set(false);
     }
 
-    /// Returns the caller's environment if it sees the current catalogs. An environment whose search path is only
-    /// `pg_catalog` is excluded: that path is used for reading stored SQL text, and called functions must not inherit
-    /// it.
+    /// Returns the caller's environment if it sees the current catalogs. Returns `None` if its search path is only
+    /// `pg_catalog`. That path is used for reading stored SQL text, and called functions must not inherit it.
     pub fn caller_env_if_current(&self) -> Option<&'s StatementEnv<'s>> {
         self.caller_env
             .filter(|env| env.catalog.version().is_some() && !matches!(env.search_path, [PG_CATALOG]))
@@ -299,7 +300,7 @@ impl<'s> Machine<'s> {
         if self.caller_snapshot.is_none() { self.caller.tx.txn().advance_command() } else { Ok(()) }
     }
 
-    /// Returns an error if the function is not VOLATILE, because it may not run the command `tag`.
+    /// Checks that the function may run the command `tag`, which only VOLATILE functions may do.
     pub fn check_volatile(&self, tag: &str) -> PgResult<()> {
         if self.caller_snapshot.is_none() {
             return Ok(());

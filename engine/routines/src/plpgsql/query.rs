@@ -130,8 +130,8 @@ enum ExecutedSql<'a> {
     Execute(&'a DynamicSql),
 }
 
-/// A function that builds the error for a statement that was expected to return rows but does not, given its command
-/// tag.
+/// A function that builds the error for a statement that should return rows but does not. It receives the statement's
+/// command tag.
 type NoRowsErrorFn = fn(&str, &SqlFragment) -> PgError;
 
 impl<'s> Machine<'s> {

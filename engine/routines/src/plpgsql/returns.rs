@@ -86,9 +86,9 @@ impl<'s> Machine<'s> {
         Ok(())
     }
 
-    /// Runs all but the last statement of a RETURN QUERY EXECUTE, removes them from `dynamic`, and returns the number
-    /// of rows that they added to the result. If one of them does not match the result type, which PostgreSQL would
-    /// reject, none of them adds rows.
+    /// Runs all but the last statement of a RETURN QUERY EXECUTE, and removes them from `dynamic`. Returns the number
+    /// of rows that they added to the function's result. If any of them does not match the result type, the rows of all
+    /// of them are discarded. PostgreSQL raises an error in that case.
     fn run_leading_statements(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
         let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);

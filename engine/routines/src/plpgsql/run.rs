@@ -31,7 +31,8 @@ impl Machine<'_> {
         Ok(flow)
     }
 
-    /// Runs statements in sequence, and leaves the position that errors report at the last statement that was executed.
+    /// Runs statements in sequence. Afterwards, error messages still report the position of the last statement
+    /// executed.
     #[inline(always)]
     fn run_without_restoring_position(&mut self, statements: &[Statement]) -> PgResult<Flow> {
         let backend = &self.caller.tx.session_info.backend;
@@ -97,7 +98,8 @@ impl Machine<'_> {
         Self::format_context_line(&self.function.signature, self.line, self.activity)
     }
 
-    /// Appends the context lines of all calling functions to a context that ends with this function.
+    /// Extends an error context whose last line describes this function, by appending the context lines of all calling
+    /// functions.
     fn append_caller_context(&self, context: String) -> String {
         let mut lines = vec![context];
         let sql_stack = self.caller.routines.sql_stack.borrow();
@@ -507,8 +509,8 @@ impl Machine<'_> {
     }
 }
 
-/// Moves a value from one slot to another, and returns false if it is NULL. An integer is copied instead, so that both
-/// slots keep their `Datum` variant.
+/// Moves a value from one index of `values` to another, and returns false if it is NULL. An integer is copied instead,
+/// so that both entries keep their `Datum` variant.
 #[inline(always)]
 fn move_unless_null(values: &mut [Datum], from: Slot, to: Slot) -> bool {
     match values.get_disjoint_mut([from, to]) {

@@ -133,7 +133,8 @@ impl RoutineState {
     }
 
     /// Returns the table OID to use in the cache key of a trigger function's compiled body. Once `MAX_TRIGGER_TABLES`
-    /// tables have their own, it is 0, so that the remaining tables share one compiled body.
+    /// tables have a compiled body of their own, returns 0 for any further table. Those tables then share one compiled
+    /// body.
     pub(crate) fn trigger_table_key(&self, function: Oid, table: Oid) -> Oid {
         let mut pairs = self.trigger_tables.borrow_mut();
         let has_own = pairs.contains(&(function, table))

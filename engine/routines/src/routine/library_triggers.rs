@@ -152,8 +152,8 @@ fn moddatetime(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Da
     Ok(Datum::Record(row.into()))
 }
 
-/// `ttdummy(from, to)`: keeps a copy of each updated or deleted row, whose validity period ends at the next value of
-/// `ttdummy_seq`.
+/// `ttdummy(from, to)`: keeps a copy of each updated or deleted row. The copy's validity period ends at the next value
+/// of `ttdummy_seq`.
 fn ttdummy(fired: &TriggerCall<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
     const OPEN_PERIOD_END: i32 = 999_999;
     if fired.caller.routines.is_ttdummy_disabled.get() {

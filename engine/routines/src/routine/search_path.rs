@@ -15,8 +15,9 @@ pub(crate) fn fixed_search_path(row: &PgProc) -> Option<Vec<Oid>> {
     fixed.then(|| vec![PG_CATALOG])
 }
 
-/// Switches a scope back to the session's search path for execution. A body's fixed path is only used to resolve its
-/// names; computed values, such as the text of a `regclass`, follow the session's path.
+/// Switches a statement scope back to the session's search path before a function body runs. The body's own fixed
+/// search path is only used to resolve its names. Computed values, such as the text of a `regclass`, follow the
+/// session's path.
 pub(crate) fn with_session_path<'s>(
     row: &PgProc,
     mut scope: StatementScope<'s>,

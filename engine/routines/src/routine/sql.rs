@@ -57,7 +57,8 @@ pub(crate) struct BodyStatement {
     pub parsed: ParsedStatement,
     /// The statement's text. `None` if the body is stored as parse trees.
     text: Option<String>,
-    /// The cached plans. The second one was built without checking USAGE on schemas.
+    /// The statement's two cached plans. The first is built with a check of USAGE on schemas. The second is built
+    /// without it, for later calls that need not repeat the check.
     plans: [PlanSlot; 2],
 }
 

@@ -1,5 +1,6 @@
-//! Transfers advisory locks when sessions move to another instance. Both instances are *frozen*: they grant no advisory
-//! locks from before the holders release theirs on the old instance until they have reacquired them on the new one.
+//! Transfers advisory locks when sessions move to another instance. The sessions release their locks on the old
+//! instance and reacquire them on the new one. Throughout that time both instances are *frozen*: they grant no other
+//! advisory locks.
 
 use crate::{Instance, Session};
 use parking_lot::{Condvar, Mutex};
@@ -99,9 +100,9 @@ impl Session {
         held.into_iter().flatten().map(release).filter(|(_, _, count)| *count > 0).collect()
     }
 
-    /// Reacquires a moved session's advisory locks on its new instance, which grants no others meanwhile. Fails if a
-    /// local session held a conflicting lock when the instance stopped granting them. That applies even if the lock has
-    /// been released since, because its holder may have written data under it.
+    /// Reacquires a moved session's advisory locks on its new instance, which has stopped granting advisory locks for
+    /// the move. Fails if a local session held a conflicting lock when granting stopped. It fails even if that lock has
+    /// since been released, because its holder may have written data under it.
     pub(crate) fn reacquire_advisory_locks(&self, locks: &[MovedLock]) -> PgResult<()> {
         let taken =
             || PgError::new(code::LOCK_NOT_AVAILABLE, "advisory lock held by a session of the next instance");

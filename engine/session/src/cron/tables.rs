@@ -133,11 +133,11 @@ pub(super) fn read_jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job
     query(tx, SELECT_JOBS_SQL, &[])?.iter().map(job).collect()
 }
 
-/// Skips the runs that were missed more than a minute ago. A new writer therefore makes up only for runs missed during
-/// a failover or a resume from pause. An interrupted run stays due.
+/// Skips the job runs that were missed more than a minute ago. A new writer therefore makes up only for runs missed
+/// during a failover or a resume from pause. An interrupted run stays due.
 ///
-/// After a restore or a backtrack, older runs look missed too. They must not be repeated, because their effects may be
-/// exactly what the user meant to undo.
+/// After a restore or a backtrack, runs that the rewind undid also look missed. They must not be repeated, because
+/// their effects may be exactly what the user meant to undo.
 pub(super) fn skip_missed_runs(tx: Transaction<'_>) -> PgResult<()> {
     const SKIP_MISSED_RUNS_SQL: &str = "UPDATE cron.job_progress SET done_until = now() - interval '1 minute'
         WHERE attempts = 0 AND done_until < now() - interval '1 minute'";
@@ -214,8 +214,8 @@ fn log_outcome(tx: Transaction<'_>, run: i64, outcome: &RunOutcome) -> PgResult<
         .map(drop)
 }
 
-/// Resolves runs that were started but that no thread is executing. A run that is known to have changed nothing becomes
-/// due again.
+/// Resolves the job runs that are recorded as started but that no thread is executing. A run that is known to have
+/// changed nothing becomes due again.
 pub(super) fn resolve_orphaned_runs(tx: Transaction<'_>, is_running: impl Fn(i64) -> bool) -> PgResult<()> {
     const SELECT_STARTED_RUNS_SQL: &str =
         "SELECT jobid, runid, xid, attempts FROM cron.job_progress WHERE runid IS NOT NULL";

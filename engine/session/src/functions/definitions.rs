@@ -327,7 +327,8 @@ fn partition_constraintdef(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
     Ok(Datum::text(deparse_expr(&condition, Some(&shape), deparse_context(env, false))?))
 }
 
-/// Gives each partition bound the type of its key for display. The planner gives it the type of the operator class.
+/// Converts each partition bound to the type of its partition key, for display. The planner gives bounds the type of
+/// the operator class instead.
 fn retype_bounds_to_key_type(condition: &mut Expr) {
     let call = match condition {
         Expr::And(parts) | Expr::Or(parts) => return parts.iter_mut().for_each(retype_bounds_to_key_type),

@@ -23,8 +23,8 @@ const MAX_STATEMENTS_PER_SESSION: usize = 256;
 /// The maximum number of new distinct statements that are counted between two samples of the history. Further ones are
 /// counted together, under the default [`HistoryKey`].
 const MAX_NEW_STATEMENTS: usize = 2000;
-/// The maximum number of new statements between two samples of the history whose plans are captured automatically.
-/// Other plans are captured only on request.
+/// Between two samples of the history, plans are captured automatically for at most this many new statements. Other
+/// plans are captured only on request.
 const MAX_NEW_PLANS: usize = 16;
 
 /// An instance's per-statement call counters, for the console's history. The sampler thread drops the counters that no
@@ -110,8 +110,8 @@ impl CallStatistics {
         });
     }
 
-    /// Returns the counters for the running statement. Also returns false if too many statements are new, so that these
-    /// are the shared overflow counters.
+    /// Returns the counters for the running statement, and whether they are its own. If there are too many new
+    /// statements, it gets the shared overflow counters instead.
     fn counters_of(&self, running: &Activity) -> (Arc<StatementCounters>, bool) {
         let (query_id, text) = redact::redact_statement(running.running_statement_text());
         let statement = HistoryKey { database: running.database, user: running.user, query_id };

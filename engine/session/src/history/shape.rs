@@ -4,7 +4,7 @@
 use std::hash::Hasher;
 
 /// Hashes a statement's text without its numbers, plain strings and block comments. Texts with the same hash have the
-/// same query ID. From the first construct that needs the real lexer on, the text is hashed unchanged.
+/// same query ID. If a construct needs the real lexer, the rest of the text is hashed unchanged.
 pub(super) fn hash_shape(text: &str, mut hasher: impl Hasher) -> u64 {
     let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
     // Numbers after ORDER BY and GROUP BY are column positions, so they are hashed.

@@ -192,7 +192,7 @@ impl Session {
         detail.into_iter().fold(make_log_report(message), PgError::detail)
     }
 
-    /// Returns the PREPARE text of the first statement that is run by EXECUTE in `text`.
+    /// Finds the first EXECUTE in `text`, and returns the text of the PREPARE that created the statement it runs.
     fn prepare_text_for_execute(&self, text: &str) -> Option<String> {
         if text.len() > MAX_SEARCHED_BYTES {
             return None;

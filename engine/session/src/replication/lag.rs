@@ -20,9 +20,9 @@ impl LagTracker {
         self.samples.push_back((lsn, committed_us));
     }
 
-    /// Processes an LSN that the client has reported, and returns the client's lag. That is the age of the last commit
-    /// at or before the LSN or, if there is no new one, of the first commit after it. Returns `None` for an idle
-    /// client.
+    /// Processes an LSN that the client has reported, and returns the client's lag. The lag is the age of the last
+    /// newly confirmed commit at or before the LSN. If the report confirms no new commit, it is the age of the first
+    /// commit after the LSN. Returns `None` for an idle client.
     pub(super) fn record_report(&mut self, lsn: u64, now_us: i64) -> Option<i64> {
         let covered = self.samples.partition_point(|(sent, _)| *sent <= lsn);
         let sample = self.samples.get(covered.saturating_sub(1)).copied();

@@ -1,6 +1,6 @@
-//! Subscriptions of a cluster that was restored, cloned or backtracked. Their publishers have not been rewound, so a
-//! slot would silently omit the changes that it has already sent to the other branch of history, which in turn would
-//! miss the changes sent to this one.
+//! Subscriptions of a cluster that was restored, cloned or backtracked. The cluster's history now has two branches, but
+//! the publishers have not been rewound. A publisher's slot sends each change only once, so each branch would silently
+//! miss the changes sent to the other.
 
 use super::worker::{SubscriptionDefinition, change_row};
 use crate::instance::Instance;

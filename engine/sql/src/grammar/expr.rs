@@ -116,8 +116,8 @@ impl Cursor<'_> {
         }
     }
 
-    /// Parses one operator after `left`. Also returns whether the construct ends in an operand, so that associativity
-    /// applies.
+    /// Parses one operator after `left`, with the rest of its construct. Also returns whether the construct ends in an
+    /// operand, as `a < b` does and `a IS NULL` does not. Associativity rules apply only if it does.
     fn parse_infix_expr(&mut self, left: Expr, level: Precedence, mode: ExprMode) -> PgResult<(Expr, bool)> {
         let pos = self.pos();
         match level {

@@ -22,8 +22,8 @@ impl Cursor<'_> {
         self.parse_joins(first, false)
     }
 
-    /// Parses the joins that follow `left`. `until_condition` is set for the right side of a join whose ON is still to
-    /// come: joins before that ON nest into the right side.
+    /// Parses the joins that follow `left`. `until_condition` is set while parsing the right side of an enclosing join
+    /// whose ON clause is still to come. Joins before that ON clause become part of the right side.
     fn parse_joins(&mut self, mut left: TableRef, until_condition: bool) -> PgResult<TableRef> {
         for _ in 0..MAX_QUERY_CHAIN_LENGTH {
             let pos = self.pos();

@@ -371,8 +371,8 @@ impl Cursor<'_> {
     }
 }
 
-/// Looks up a GET DIAGNOSTICS item. The flag is whether it describes an error (STACKED), or `None` if it is valid
-/// either way.
+/// Looks up a GET DIAGNOSTICS item. The returned flag is true for an item that describes an error and so needs GET
+/// STACKED DIAGNOSTICS. It is `None` for an item that is valid with or without STACKED.
 fn lookup_diagnostics_item(word: &str) -> Option<(DiagnosticsItem, Option<bool>)> {
     use DiagnosticsItem as I;
     Some(match word {

@@ -492,7 +492,8 @@ pub struct TypeName {
 #[derive(Clone, Debug)]
 pub struct StoredExpr {
     pub text: Arc<str>,
-    /// The table that the expression was defined on, if its columns are to be mapped by name to another table.
+    /// The OID of the table that the stored expression was defined on. It is set only if the expression is being copied
+    /// to another table, whose columns are then matched by name.
     pub copied_from: Option<u32>,
     /// The name of the index column that the expression computes.
     pub column_name: Option<Arc<str>>,

@@ -54,8 +54,8 @@ impl Cursor<'_> {
         }))
     }
 
-    /// Parses COPY's file name, PROGRAM command, or STDIN or STDOUT. Either of those two keywords is accepted in both
-    /// directions.
+    /// Parses COPY's file name, PROGRAM command, or STDIN or STDOUT. Both COPY FROM and COPY TO accept either STDIN or
+    /// STDOUT.
     fn parse_copy_file(&mut self) -> PgResult<(Option<String>, bool)> {
         let pos = self.pos();
         let is_program = self.eat("program");

@@ -77,7 +77,7 @@ impl Cursor<'_> {
     }
 
     /// Whether the statement being parsed is CREATE TABLE AS. It is if the table name is followed by AS, by an option
-    /// that precedes AS, or by column names without types.
+    /// that can come before AS, or by a list of column names without types.
     fn at_create_table_as(&self) -> bool {
         if self.at_any(&["as", "using", "with", "without", "on", "tablespace"]) {
             return true;

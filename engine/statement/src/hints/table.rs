@@ -41,7 +41,7 @@ impl Transaction<'_> {
         self.settings.bool(Parameter::HintPlanEnableHintTable)
     }
 
-    /// Records that the statement at byte offset `at` of `text` will be planned next.
+    /// Records that the statement at the given byte offset of `text` will be planned next.
     #[inline]
     pub fn record_statement_text(self, text: &str, statement_offset: usize) {
         if self.uses_hint_table() {
@@ -132,8 +132,8 @@ fn find_parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
     })
 }
 
-/// Takes a normalized statement, in which constants have become `$n` parameters, and replaces those parameters with
-/// `?`. They are the ones numbered above `last_own`, the highest parameter of the original statement.
+/// Replaces with `?` each `$n` parameter that stands for a constant in a normalized statement. Those parameters are
+/// numbered above `last_own`, the highest parameter number in the original statement.
 fn replace_constants_with_question_marks(numbered: &str, last_own: Option<u64>) -> String {
     let (mut text, mut from) = (String::new(), 0);
     for (range, _) in find_parameters(numbered).filter(|(_, number)| Some(*number) > last_own) {

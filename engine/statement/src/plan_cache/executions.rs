@@ -40,7 +40,7 @@ struct ExecutionConditions {
 #[derive(Default)]
 pub(crate) struct ExecutionCache {
     /// The plans that may cache their executor state, keyed by the plan's address. The address stays valid because a
-    /// plan lives as long as its slot.
+    /// plan lives as long as the [`ExecutionSlot`] that stores its state.
     by_plan: FxHashMap<usize, AdmittedPlan>,
     total_node_count: usize,
     eviction_count: usize,

@@ -104,8 +104,8 @@ impl PlannedStatement {
         self.plan.prunable_partition_count > MAX_GENERIC_PLAN_PARTITIONS
     }
 
-    /// Whether a statement that was sent without preparation must always get a custom plan, as its client expects,
-    /// instead of this generic plan.
+    /// Whether this generic plan is unsuitable for a statement that was sent without being prepared. The statement then
+    /// always gets a custom plan, which is what its client expects.
     pub fn requires_custom_plan(&self) -> bool {
         self.plan.is_parameter_sensitive || self.is_always_expensive()
     }

@@ -1,8 +1,8 @@
 //! The format settings and the search path, which are derived from the parameter values.
 //!
-//! A plan is valid while the format settings are the same object (by `Arc` identity) that it was built with. Equal
-//! values therefore get the same object again, so that plans survive a SET LOCAL in every transaction, or a function's
-//! SET clause.
+//! A plan is valid only while the session has the same format settings object (by `Arc` identity) that the plan was
+//! built with. When the parameters return to earlier values, the earlier object is therefore reused. This lets plans
+//! survive a SET LOCAL in every transaction, or a function's SET clause.
 
 use super::value::Value;
 use super::{Parameter, SettingSource, Settings, table};

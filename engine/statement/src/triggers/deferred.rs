@@ -61,8 +61,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Fails if a table has pending trigger events. Events refer to rows by TID and store their columns, so neither may
-    /// change while any are pending.
+    /// Fails if a table has pending trigger events. An event refers to a row by TID and stores the row's columns. The
+    /// table's TIDs and columns therefore must not change while any event is pending.
     ///
     /// # Errors
     /// `55006` if events are pending.

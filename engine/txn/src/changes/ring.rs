@@ -180,7 +180,8 @@ impl NewItem<'_> {
         Ok(mtr.commit())
     }
 
-    /// Appends the item with a filler record, so that it uses two LSNs as a commit does.
+    /// Appends the item together with a filler record. The mini-transaction then uses two LSNs, which the change log
+    /// requires of every commit; see `ChangeLog::commit`.
     pub(super) fn append_with_filler(&self, space: &Space) -> PgResult<Lsn> {
         let mut mtr = space.pool().begin_mtr(2, 128 + self.bytes.len())?;
         set_next_block(&mut mtr, &self.ring.head, next_block(&self.ring.head));

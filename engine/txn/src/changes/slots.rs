@@ -202,9 +202,9 @@ impl ChangeLog {
 }
 
 impl AcquiredSlot {
-    /// Starts a new slot at the end of the log, after waiting for the transactions that may not have logged their
-    /// changes. The returned snapshot sees exactly the commits that the slot will not provide. `backend` must not have
-    /// written anything.
+    /// Starts a new slot at the end of the change log. First waits for the running transactions, which may not be
+    /// logging their changes. The returned snapshot sees exactly the commits that precede the slot's start. `backend`
+    /// must not have written anything.
     ///
     /// # Errors
     /// An error from waiting for a lock, or from the volume.

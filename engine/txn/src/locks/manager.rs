@@ -51,7 +51,7 @@ struct StrongLockSlot {
     /// The LSN of the latest commit that released an ACCESS EXCLUSIVE lock, the only mode that conflicts with a query.
     ///
     /// Queries depend on this instead of `strong_release_lsn`, so that they do not wait for an ANALYZE or a CREATE
-    /// INDEX to become durable. Without a write quorum, that wait would never end.
+    /// INDEX to become durable. Such a wait would never end while storage has no write quorum.
     access_exclusive_release_lsn: AtomicU64,
 }
 
@@ -219,8 +219,8 @@ impl LockManager {
         });
     }
 
-    /// Waits until a transaction has ended. A transaction does not enter the lock on its own ID in the lock table, so
-    /// the waiter adds it on the transaction's behalf.
+    /// Waits until a transaction has ended, by waiting for the lock on its ID. Transactions do not add that lock to the
+    /// lock table themselves, so the waiter adds it on the transaction's behalf.
     pub(crate) fn wait_for_transaction(
         &self,
         inner: &TxnManagerState,
@@ -505,7 +505,8 @@ impl LockManager {
         self.shards[shard_index(tag)].lock()
     }
 
-    /// Locks the shard of `tag`, and that of `other` if it is different, in index order (README, rule 4).
+    /// Locks the lock table shards of `tag` and `other`, which may be the same shard. They are locked in index order,
+    /// as rule 4 in this crate's `README.md` requires.
     pub(super) fn lock_shard_pair(
         &self,
         tag: LockTag,

@@ -13,8 +13,8 @@ use crate::locks::manager::{Shard, shard_index};
 use crate::locks::{LockManager, LockMode, LockTag};
 use crate::xid::Xid;
 
-/// The number of waiting backends at which deadlocks over rows are detected immediately, instead of after the default
-/// `deadlock_timeout`.
+/// Once this many backends are waiting for locks, deadlocks over rows are detected immediately, instead of after the
+/// default `deadlock_timeout`.
 const EAGER_DEADLOCK_CHECK_WAITERS: usize = 8;
 const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of waits to follow from one backend to the next, when checking early for a deadlock over rows.

@@ -64,8 +64,8 @@ pub(super) fn list_row_locks(
     Ok(list)
 }
 
-/// Whether a snapshot at `horizon` keeps a row version from being pruned. For every locked row, this is true of at
-/// least one of its locked versions.
+/// Whether a snapshot at `horizon` keeps a row version from being pruned. Every locked row has at least one locked
+/// version that is protected in this way.
 fn is_protected_from_pruning(txns: &TxnManager, version: RowVersion, horizon: Lsn) -> PgResult<bool> {
     Ok(matches!(txns.xid_state_blocking(version.xmin)?, XidState::Committed(_))
         && !matches!(txns.xid_state_blocking(version.xmax)?, XidState::Committed(lsn) if lsn <= horizon))

@@ -33,8 +33,8 @@ impl OwnedTiles {
         }
     }
 
-    /// Removes and returns the last entry, which lists where the highest transaction ID has row locks, if that ID is at
-    /// least `first`.
+    /// Removes and returns the list's last entry if its transaction ID is at least `first`. That entry has the highest
+    /// ID in the list, and the tiles (groups of row positions) in which that ID has row locks.
     #[inline]
     fn pop_if_xid_at_least(&mut self, first: Xid) -> Option<(Xid, Vec<RowTile>)> {
         let last = self.0.pop_if(|(xid, _)| *xid >= first)?;

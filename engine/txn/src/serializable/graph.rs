@@ -19,7 +19,8 @@ use crate::xid::Xid;
 /// table.
 const MAX_COMMITTED_READERS: usize = 512;
 /// The maximum number of committed writing transactions that are tracked individually. Older ones are merged into one
-/// summary, which conservatively gives each of them the earliest conflict out of any of them.
+/// summary. It keeps the earliest commit that overwrote data read by any of them, and conservatively assumes that
+/// conflict for all of them.
 const MAX_COMMITTED_WRITERS: usize = 100_000;
 /// The LSN that represents an event that has not happened.
 const NEVER_LSN: Lsn = Lsn::MAX;
@@ -34,8 +35,8 @@ pub(crate) struct ConflictGraph {
     /// A summary of the transactions evicted from `committed_readers`: for each table, the highest commit LSN (or
     /// snapshot LSN, for a transaction that wrote nothing) among those that read it.
     summarized_readers: FxHashMap<TableId, Lsn>,
-    /// Maps the commit LSN of each committed writing transaction to the earliest commit LSN among the transactions that
-    /// overwrote data that it had read (its earliest conflict out).
+    /// The committed writing transactions, keyed by commit LSN. Each value is the transaction's earliest conflict out:
+    /// the LSN of the first commit that overwrote data that the transaction had read.
     committed_writers: BTreeMap<Lsn, Lsn>,
     /// A summary of the transactions evicted from `committed_writers`: their last commit LSN, and the earliest commit
     /// LSN among the transactions that overwrote data that they had read.
@@ -54,8 +55,8 @@ struct OpenTxn {
     conflicts_in: BTreeSet<u64>,
     /// Conflicts out: the open transactions that have overwritten data that this one has read.
     conflicts_out: BTreeSet<u64>,
-    /// The highest LSN in the serial order (commit LSN, or snapshot LSN if it wrote nothing) of any committed
-    /// transaction that read data that this one has overwritten.
+    /// The latest position in the serial order among the committed transactions that read data that this one has
+    /// overwritten. A transaction's position is its commit LSN, or its snapshot LSN if it wrote nothing.
     latest_conflict_in: Lsn,
     /// The lowest commit LSN of any committed transaction that overwrote data that this one has read.
     earliest_conflict_out: Lsn,
@@ -168,9 +169,9 @@ impl ConflictGraph {
         Ok(())
     }
 
-    /// Looks up a committed writing transaction by its commit LSN. Returns that LSN, and the earliest commit LSN among
-    /// the transactions that overwrote data that it had read. Returns `None` if the transaction was certainly not
-    /// serializable.
+    /// Looks up a committed writing transaction by its commit LSN. Returns that LSN, and the LSN of the first commit
+    /// that overwrote data that the transaction had read. Returns `None` if the transaction certainly did not run at
+    /// the SERIALIZABLE level.
     fn find_committed_writer(&self, commit: Lsn, reader: &SerializableTxn) -> Option<(Lsn, Lsn)> {
         if commit == Lsn::ZERO {
             return Some((reader.snapshot_lsn.next(), Lsn::ZERO));

@@ -16,8 +16,9 @@ const CACHE_ENTRIES: usize = 16384;
 /// accesses, so it is not done every time.
 const ACCESSES_PER_SUMMARY_BUILD: u8 = 32;
 
-/// A run-length encoding of a status page: the ascending indexes (`u16`) at which the status switches between committed
-/// and not, starting with committed. If that would not be shorter, it is one bit per transaction instead.
+/// A run-length encoding of a status page. It lists, in ascending order, the transaction indexes (`u16`) at which the
+/// status switches between committed and not committed. The initial status is committed. If this list would not be
+/// shorter than a bitmap, the summary is one bit per transaction instead.
 pub(super) struct StatusSummary(pub(super) Box<[u8]>);
 
 impl StatusSummary {

@@ -16,11 +16,11 @@ use redoubt_page::Lsn;
 use crate::ownership;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// If writes stall for this long and the pinned records could fill a storage node's log, the read floor is no longer
-/// held back, because the writes may be waiting for log space.
+/// If writes stall for this long, they may be waiting for log space. The archiver then stops holding back the read
+/// floor, provided that the unarchived records could fill a storage node's log.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// If writes stall for this long, the read floor is no longer held back, however few records are pinned. A storage
-/// node's log may be smaller than this writer's settings indicate.
+/// If writes stall for this long, the archiver stops holding back the read floor, however few records are unarchived.
+/// The reason is that a storage node's log may be smaller than this writer's settings indicate.
 const LONG_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A generous bound on the log space that one record can take on the storage nodes. It is more than twice the size of
 /// six copies of a page, each with a block of padding.
@@ -31,8 +31,9 @@ const LOG_BYTES_PER_RECORD: usize = 160 << 10;
 pub struct LogPin(Arc<AtomicU64>);
 
 impl LogPin {
-    /// Starts the pin. Must be called right after the volume is opened, because the read floor never moves back. At
-    /// most `max_pinned_bytes` of records are pinned, in a node log of `log_bytes`.
+    /// Starts holding the read floor at the end of the archived log. Must be called right after the volume is opened,
+    /// because the read floor never moves back. At most `max_pinned_bytes` of records are retained this way.
+    /// `log_bytes` is the size of a storage node's log.
     ///
     /// # Errors
     /// When the thread cannot be spawned.
@@ -64,8 +65,8 @@ impl LogPin {
 
 struct PinLimits {
     max_pinned_bytes: usize,
-    /// The largest number of pinned records that cannot fill a storage node's log. Unlike `max_pinned_bytes`, a record
-    /// count also covers padding and the log of earlier writers.
+    /// How many unarchived records can be retained without any risk of filling a storage node's log. Unlike
+    /// `max_pinned_bytes`, a record count also covers padding and the log of earlier writers.
     max_safe_records: u64,
     /// The LSN range that this writer's recovery skipped.
     skipped_lsns: Range<u64>,

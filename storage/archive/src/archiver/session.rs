@@ -51,8 +51,8 @@ pub(super) struct ArchiveSession<'a> {
     window_start: Option<PointInTime>,
     backup: Option<RunningBackup>,
     archived_config_files: Option<ArchivedConfigFiles>,
-    /// The master key that encrypts all objects needed to restore the latest state. If a base backup is running, this
-    /// is true only once it has finished.
+    /// The ID of the master key that encrypts all objects needed to restore the latest state. While a base backup is
+    /// running, some of those objects may still use another key.
     master_key_id: Option<KeyId>,
     head_updater: HeadUpdater,
     /// The archiver next looks for log objects to merge when it has archived this many objects in total.
@@ -60,7 +60,7 @@ pub(super) struct ArchiveSession<'a> {
     unmergeable_objects: BTreeSet<ObjectName>,
     /// How many record batches the next log object may contain.
     max_batches: usize,
-    /// Whether the catalog includes the image objects that no manifest refers to.
+    /// Whether the catalog includes orphans: page image objects that no base backup's manifest refers to.
     has_listed_orphans: bool,
     /// When the log was last flushed to the archive.
     last_flush: Instant,
@@ -267,8 +267,8 @@ impl<'a> ArchiveSession<'a> {
         Ok(now)
     }
 
-    /// Returns the current clock reading or, if a clock jump has not been archived yet, the reading at that jump. Does
-    /// not access the object store.
+    /// Returns the current time and VDL. If the clock has jumped and the archive does not record the jump yet, returns
+    /// the time and VDL at the jump instead. Does not access the object store.
     fn last_safe_stamp(&self) -> ClockStamp {
         let now = self.worker.read_clock();
         self.worker.clock_jump_detector.borrow().next_pending_stamp().unwrap_or(now)

@@ -48,8 +48,8 @@ struct Cache {
 
 #[derive(Default)]
 struct SlotTable {
-    /// The cached parts (page ranges), by number. A slot is reused only when this table holds the last reference to its
-    /// part.
+    /// The cached page ranges, by number. Each occupies a slot of the temporary file. The slot is reused only when this
+    /// table holds the last reference to the range.
     parts: FxHashMap<u64, Arc<CachedPart>>,
     lru_clock: u64,
     running_load_count: usize,
@@ -60,14 +60,15 @@ struct CachedPart {
     slot: u64,
     last_used_tick: AtomicU64,
     read_count: AtomicU64,
-    /// The result of loading the page range: for each page, whether it was ever written. The blocks of unwritten pages
-    /// hold stale data from the slot's previous use.
+    /// The result of loading the page range: for each page, whether it was ever written. For an unwritten page, the
+    /// cache file still holds stale data from another range.
     load_result: OnceLock<std::result::Result<Vec<bool>, (ArchiveError, Instant)>>,
     is_failure_logged: AtomicBool,
 }
 
 impl CachedOrigin {
-    /// Opens the origin of a clone. No further log is ever applied to such an origin.
+    /// Opens the point-in-time image from which a clone reads its unchanged pages. No further log is ever applied to
+    /// that image.
     ///
     /// # Errors
     /// As [`Origin::open`].
@@ -84,7 +85,7 @@ impl CachedOrigin {
         })))
     }
 
-    /// Sets the size limit of the temporary file of each origin that this process reads on demand.
+    /// Sets the size limit of each temporary file in which this process caches the pages of a clone's base image.
     pub fn set_cache_limit(bytes: u64) {
         CACHE_LIMIT_BYTES.store(bytes, Relaxed);
     }
@@ -181,8 +182,8 @@ impl Cache {
 }
 
 impl SlotTable {
-    /// Returns the cache entry of a page range, assigning it a slot if needed. The number of slots exceeds `slots` only
-    /// if all were pinned at the same time.
+    /// Returns the cache entry of a page range, and assigns the range a slot in the cache file if needed. The file
+    /// grows beyond `slots` slots only if all of them are pinned at the same time.
     fn pin(&mut self, number: u64, slots: u64, failure_cache_time: Duration) -> Arc<CachedPart> {
         let count = self.parts.len() as u64;
         let new_slot = match self.parts.get(&number) {

@@ -26,9 +26,9 @@ use crate::store::Store;
 const HEADS_FOLDER: &str = "head";
 pub(crate) const HEAD_OBJECT_KINDS: [ObjectKind; 3] =
     [ObjectKind::Index, ObjectKind::Images, ObjectKind::Changes];
-/// The minimum amount of new log, per page range of the volume, that is sorted into a head (the archive's copy of the
-/// log, sorted by page) at once. It applies regardless of the setting, because an update may write one object per page
-/// range.
+/// A head (the archive's copy of the log, sorted by page) is updated only when there is at least this much new log per
+/// page range of the volume. This minimum overrides `redoubt.archive_head_lag`, because an update may write one object
+/// per page range.
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
 /// In an S3 bucket, the minimum amount of new log per changed page range before a head (the archive's copy of the log,
 /// sorted by page) is updated. Requests to a bucket cost money.
@@ -36,10 +36,11 @@ const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
 /// While writes are throttled, a head (the archive's copy of the log, sorted by page) is updated only when it lags by
 /// this multiple of `redoubt.archive_head_lag`.
 const THROTTLED_LAG_FACTOR: u64 = 16;
-/// The archive's size limit divided by this is the size budget for all heads (copies of the log, sorted by page). Above
-/// the budget, some of their checkpoints are deleted.
+/// All heads (copies of the log, sorted by page) together may use the archive's size limit divided by this. Above that
+/// size, some of their checkpoints (saved earlier states) are deleted.
 const HEAD_BUDGET_DIVISOR: u64 = 4;
-/// The number of checkpoints between two checks of the total size of the heads (copies of the log, sorted by page).
+/// The total size of the heads (copies of the log, sorted by page) is checked each time this many checkpoints of them
+/// have been saved.
 const CHECKPOINTS_PER_SIZE_CHECK: usize = 8;
 /// The approximate compression ratio of archived log objects.
 const COMPRESSION_RATIO: u64 = 4;
@@ -124,8 +125,8 @@ impl HeadUpdater {
         self.damaged_objects.push((base, object));
     }
 
-    /// Starts a thread that sorts newly archived log by page, if that is due. The end of the archive must be
-    /// restorable.
+    /// Starts a thread that sorts newly archived log by page, if that is due. Call this only when the archive can be
+    /// restored up to its last LSN.
     pub(crate) fn poll(&mut self, limits: &ArchiveLimits, catalog: &Catalog, are_writers_waiting: bool) {
         if self.update_thread.as_ref().is_some_and(|moving| !moving.is_finished()) {
             return;
@@ -185,7 +186,7 @@ struct HeadUpdate {
     base_backups: Vec<ObjectName>,
     damaged_objects: Vec<(ObjectName, ObjectName)>,
     commit_time: CommitTimeFn,
-    /// The minimum stored size of new log that makes this update worthwhile. With less, the log is not applied.
+    /// The update sorts new log by page only if that log takes at least this many bytes in the archive.
     min_log_bytes: u64,
     max_total_bytes: u64,
     is_size_check_due: bool,
@@ -256,8 +257,8 @@ impl HeadUpdate {
         head.checkpoint().map(drop)
     }
 
-    /// Deletes every second checkpoint if the heads (copies of the log, sorted by page) exceed their size budget. The
-    /// newest checkpoint is kept.
+    /// Deletes every second checkpoint (saved earlier state) of the heads if they exceed their size budget. A head is a
+    /// copy of the log, sorted by page. The newest checkpoint is kept.
     fn thin_checkpoints(&self, archive: &Store, newest: &Location) -> Result<()> {
         let heads = open_heads(archive)?;
         if heads
@@ -274,8 +275,9 @@ impl HeadUpdate {
     }
 }
 
-/// Whether removing a base backup's head (the later log, sorted by page) would get rid of a damaged object, or of a
-/// checkpoint that needs the object. Objects under a clone's retention hold are never deleted.
+/// Whether it would help to remove a base backup's head (the later log, sorted by page), in which `object` is damaged.
+/// It helps if the removal deletes the object, or a checkpoint that needs the object. Objects under a clone's retention
+/// hold are never deleted.
 fn can_repair_by_removal(archive: &Store, base: &ObjectName, object: &ObjectName) -> Result<bool> {
     let Some(head) = Store::open_if_exists(location(&archive.location, base))? else { return Ok(false) };
     let Some(held) = held_objects(archive, &head)? else { return Ok(false) };
@@ -297,8 +299,9 @@ fn open_heads(archive: &Store) -> Result<Vec<Store>> {
     Ok(folders.iter().filter_map(|folder| Store::open(all.join(folder)).ok()).collect())
 }
 
-/// Deletes everything in the folder `head` except the checkpoints for which `keep` returns true, given their position
-/// counted from the newest. README, rule 14, explains the order of deletion.
+/// Deletes everything in `head` (a folder of log, sorted by page) except the checkpoints for which `keep` returns true.
+/// `keep` gets a checkpoint's position, counted from the newest. Rule 14 in this crate's README explains the order of
+/// deletion.
 fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<()> {
     if held_objects(archive, head)?.is_none() {
         return Ok(());
@@ -332,8 +335,8 @@ fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool
     }
 }
 
-/// Returns the objects in the folder `head` that clones with a retention hold on it read, or `None` if a clone may read
-/// any of its objects.
+/// Returns the objects in `head` (a folder of log, sorted by page) that must be kept, because clones with a retention
+/// hold read them. Returns `None` if a clone may read any object in the folder.
 fn held_objects(archive: &Store, head: &Store) -> Result<Option<Vec<ObjectName>>> {
     let holds = holds::delete_expired_holds(archive)?;
     let on_head = holds.iter().filter(|hold| location(&archive.location, hold) == head.location);

@@ -1,5 +1,5 @@
-//! Makes an origin's current state durable. New objects are written first, then the index that lists them, and then the
-//! old objects are deleted.
+//! Makes the current state of an origin (a point-in-time image of a volume) durable. New objects are written first,
+//! then the index that lists them, and then the old objects are deleted.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +12,14 @@ use crate::name::{ObjectKind, ObjectName};
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 
-/// When a page range is stored in this many objects, its newest change objects are merged.
+/// When a page range is stored in this many objects, the newest objects with its log records are merged.
 const MAX_OBJECTS_PER_PART: usize = 16;
-/// When the stored log records of a page range reach this size, they are applied to its page images, which take no more
-/// space.
+/// When the stored log records of a page range reach this size, they are applied to the range's page images. The images
+/// are never larger than this.
 const MAX_CHANGES_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
 
 impl Origin {
-    /// Saves the origin, so that it reopens at its current LSN. Pages can be read concurrently.
+    /// Saves this point-in-time image, so that it reopens at its current LSN. Pages can be read concurrently.
     ///
     /// # Errors
     /// When the directory cannot be written, or an object is damaged. Nothing is lost in that case.
@@ -38,8 +38,8 @@ impl Origin {
         self.store.delete(&all.names().copied().filter(|name| !is_needed(name)).collect::<Vec<_>>())
     }
 
-    /// Saves the origin without deleting old objects. Returns the name of the new index. The name's `serial` field
-    /// holds the time of the last change.
+    /// Saves this point-in-time image, and keeps the objects of its earlier saved states. Returns the name of the index
+    /// object that lists the new state's objects. The name's `serial` field holds the time of the last change.
     pub(super) fn checkpoint(&self) -> Result<ObjectName> {
         let (mut index, lsn, changed) = {
             let state = self.state.lock();
@@ -69,8 +69,8 @@ impl Origin {
         Ok(name)
     }
 
-    /// Saves the unsaved log records of a page range, and returns the range's new list of objects. The `serial` in a
-    /// new object's name is the size of its content.
+    /// Saves the unsaved log records of a page range, and returns the range's new list of objects. In the name of each
+    /// new object, the `serial` field holds the size of the object's content.
     fn save_part(&self, name: ObjectName, mut objects: Vec<ObjectName>) -> Result<Vec<ObjectName>> {
         let (mut kind, mut content) =
             (ObjectKind::Changes, self.state.lock().unsaved_records[&name.part].clone());
@@ -92,8 +92,9 @@ impl Origin {
     }
 }
 
-/// Returns the index of the first change object to merge. An object larger than a quarter of all later ones is left
-/// alone, so that a record is not rewritten in every merge.
+/// Returns the position in a page range's `objects` from which the objects with log records are merged. An object is
+/// skipped if it exceeds a quarter of the total size of the later ones, so that a record is not rewritten in every
+/// merge.
 fn first_index_to_merge(objects: &[ObjectName]) -> usize {
     let later_bytes =
         |at: usize| objects[at + 1..].iter().map(|object| object.serial).fold(0, u64::saturating_add);

@@ -1,6 +1,7 @@
-//! Published origins: point-in-time images of a volume that several machines read on demand. The origin's index, and
-//! the objects built from the log after the checkpoint, are stored in the archive next to its retention hold. Each
-//! instance copies only the index. See README, rule 14.
+//! Published origins: point-in-time images of a volume that several machines read on demand. An origin starts from a
+//! checkpoint of the archive's page-sorted log. The objects built from later log, and the index that lists all objects,
+//! are stored in the archive next to the origin's retention hold. Each instance copies only the index. See rule 14 in
+//! this crate's README.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -24,7 +25,8 @@ const PUBLISHED_FOLDER: &str = "origins";
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PublishedOrigin {
     held: HoldRef,
-    /// The objects that were written for this origin alone, rather than shared with a base backup or its sorted log.
+    /// The objects that were written for this point-in-time image alone. Its other objects are shared with a base
+    /// backup, or with the archive's page-sorted copy of the log.
     own: BTreeSet<ObjectName>,
 }
 
@@ -40,9 +42,9 @@ impl PublishedOrigin {
 }
 
 impl Origin {
-    /// Makes a new origin that reads the archive on demand available to other machines; does nothing for other origins.
-    /// Its retention hold is made permanent for `clone`. From then on only [`HoldRef::release`] ends the hold, whatever
-    /// happens to `directory`.
+    /// Makes this new point-in-time image available to other machines. Does nothing unless the image reads the archive
+    /// on demand. The image's retention hold is made permanent for `clone`. From then on only [`HoldRef::release`] ends
+    /// the hold, whatever happens to `directory`.
     ///
     /// # Errors
     /// When an object store fails, or the hold no longer exists.
@@ -69,8 +71,8 @@ impl Origin {
         Ok(Some(held))
     }
 
-    /// If the origin in a directory is shared through the archive, checks that the archive still has its retention hold
-    /// and all its objects.
+    /// Checks that the archive still has the retention hold and all objects of the clone's base image in `directory`.
+    /// Applies only if machines share that image through the archive.
     ///
     /// # Errors
     /// When something is missing, or the object store fails.
@@ -90,10 +92,10 @@ impl Origin {
 }
 
 impl HoldRef {
-    /// Sets up a new directory to read the clone's origin that is stored in the archive under this retention hold.
+    /// Sets up a new directory to read a clone's base image, which the archive stores under this retention hold.
     ///
     /// # Errors
-    /// When an object store fails, or that origin no longer exists.
+    /// When an object store fails, or that image no longer exists.
     pub fn attach_origin(&self, directory: &Path) -> Result<()> {
         let folder = Store::open(location(&self.open_store()?, &self.hold))?;
         OriginIndex::read_newest(&folder)?;
@@ -102,9 +104,9 @@ impl HoldRef {
         folder.link_or_copy(&names, &Store::create(directory.to_owned().into())?)
     }
 
-    /// Whether a directory has been set up to read the origin stored under this retention hold, and its index is
-    /// readable. A complete local origin also counts, because release 0.4.0 creates one instead, and its instance keeps
-    /// reading it across an upgrade.
+    /// Whether a directory has a readable index of the clone's base image that the archive stores under this retention
+    /// hold. A complete local copy of a base image also counts: release 0.4.0 creates such a copy, and the instance
+    /// keeps reading it after an upgrade.
     pub fn is_attached(&self, directory: &Path) -> bool {
         let index =
             Store::open(directory.to_owned().into()).and_then(|store| OriginIndex::read_newest(&store));
@@ -114,8 +116,8 @@ impl HoldRef {
     }
 }
 
-/// Returns the objects that the clone with this retention hold reads, or `None` if the clone has not stored an index in
-/// the archive that this process can read.
+/// Returns the objects that the clone with this retention hold reads, according to the index that the clone stored in
+/// the archive. Returns `None` if there is no such index, or this process cannot read it.
 pub(super) fn objects_read_by_clone(archive: &Store, hold: &ObjectName) -> Option<Vec<ObjectName>> {
     Some(read_index(archive, hold).ok()??.objects().collect())
 }

@@ -1,4 +1,5 @@
-//! Reads an origin's objects directly from the archive, without copying them first.
+//! Reads the objects of an origin (a point-in-time image of a volume) directly from the archive, without copying them
+//! first.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,16 +18,17 @@ use crate::point_in_time::Time;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 use crate::store::Store;
 
-/// The file that names the retention hold of a clone that reads the archive on demand. It is written before the hold is
-/// created, so that the hold of an unfinished clone can be released.
+/// The file in which a clone records the name of its retention hold, if it reads the archive on demand. The file is
+/// written before the hold is created, so that the hold of an unfinished clone can be released.
 pub(super) const HOLD_FILE: &str = "hold";
 
-/// The remote stores from which an origin reads its objects: an archive, and the head of one of its base backups (the
-/// later log, sorted by page).
+/// The remote stores from which an origin (a point-in-time image of a volume) reads its objects: an archive, and the
+/// page-sorted copy of the log since one of its base backups.
 pub(super) struct OriginSource {
     archive: Store,
     head_store: Option<Store>,
-    /// If the origin is shared through the archive, its folder there and the objects stored in that folder.
+    /// If machines share this point-in-time image through the archive: the image's folder in the archive, and the
+    /// objects in that folder.
     published_objects: Option<(Store, BTreeSet<ObjectName>)>,
 }
 
@@ -81,7 +83,8 @@ impl OriginSource {
         Self { published_objects: folder.map(|folder| (folder, objects.clone())), ..self }
     }
 
-    /// Returns the last checkpoint of the sorted log that contains no record or commit beyond the plan's target.
+    /// Returns the last checkpoint (saved state) of the archive's page-sorted log that contains no record or commit
+    /// beyond the plan's target.
     pub(super) fn find_checkpoint(&self, plan: &RestorePlan) -> Option<(OriginIndex, Lsn)> {
         let head = self.head_store.as_ref()?;
         let is_before =
@@ -103,8 +106,8 @@ impl OriginSource {
         })
     }
 
-    /// Checks that the archive lists every base backup object that an index needs. The manifest is not enough, because
-    /// it also names lost objects.
+    /// Checks that every base backup object named in `index` appears in a listing of the archive. Checking the backup's
+    /// manifest is not enough, because a manifest still names objects that have been lost.
     pub(super) fn check_images(&self, index: &OriginIndex, base: &ObjectName) -> Result<()> {
         let listed = self.archive.list_from_lsn(ObjectKind::Images, base.full_backup().after)?;
         let missing = index.objects().find(|name| name.is_base_backup_images() && !listed.contains(name));
@@ -147,8 +150,8 @@ impl OriginSource {
 }
 
 impl Origin {
-    /// Copies the objects that the origin in a directory still reads from its archive, and releases its retention hold.
-    /// The origin may be in use. Returns whether there was anything to do.
+    /// Makes the clone's base image in `directory` independent of its archive: copies the objects that it still reads
+    /// from there, and releases its retention hold. The image may be in use. Returns whether there was anything to do.
     ///
     /// # Errors
     /// When a store fails, or an object is damaged. The next call resumes from there.
@@ -163,8 +166,8 @@ impl Origin {
         index.write_as_newest(&store).map(|_| true)
     }
 
-    /// Makes the origin's retention hold on `archive` permanent, if it has one. `clone` identifies its owner to
-    /// operators.
+    /// If this point-in-time image has a retention hold on `archive`, makes the hold permanent. `clone` tells operators
+    /// who owns the hold.
     ///
     /// # Errors
     /// When the store fails, or the hold no longer exists.
@@ -173,8 +176,8 @@ impl Origin {
         held.map_or(Ok(()), |held| holds::confirm(&archive.store, &held.hold, clone))
     }
 
-    /// Releases the retention hold of the origin in a directory, if it has one. The origin may be partly created, and
-    /// must not be used again.
+    /// Releases the retention hold, if any, of the point-in-time image in `directory`. The image may be partly created,
+    /// and must not be used again.
     ///
     /// # Errors
     /// When the archive's store fails.
@@ -184,8 +187,9 @@ impl Origin {
         noted.map_or(Ok(()), |held: HoldRef| held.release())
     }
 
-    /// Creates an origin that reads from the archive on demand. The hold is written before the manifest and the
-    /// checkpoint are read; see README, rule 14.
+    /// Creates a point-in-time image that reads from the archive on demand. Its retention hold is written first, before
+    /// reading the base backup's manifest and the checkpoint of the page-sorted log. See rule 14 in this crate's
+    /// README.
     pub(super) fn create_on_demand(
         archive: &Archive,
         plan: &RestorePlan,

@@ -1,5 +1,5 @@
-//! Verifies an origin by reading its objects, which may be hard links that have never been read since they were
-//! written.
+//! Verifies an origin (a point-in-time image of a volume) by reading its objects. They may be hard links to files that
+//! have never been read since they were written.
 
 use std::path::Path;
 
@@ -10,8 +10,9 @@ use crate::parallel::parallel_map;
 use crate::restore::{Archive, CommitTimeFn, ProgressCallback, RestorePlan};
 
 impl Origin {
-    /// Like [`Origin::create`], but also reads every object. If one is damaged, retries from the base backup and the
-    /// plain log instead of the sorted log, and then with older base backups.
+    /// Like [`Origin::create`], but also reads every object. If one is damaged, retries without the archive's
+    /// page-sorted copy of the log, using only the base backup and the ordinary log. After that it tries older base
+    /// backups.
     ///
     /// # Errors
     /// When an object store fails, or the target cannot be reached with undamaged objects.
@@ -32,8 +33,9 @@ impl Origin {
         )
     }
 
-    /// Creates an origin that passes `check`. If an object is damaged, retries from the base backup and the plain log
-    /// instead of the sorted log, and then with older base backups.
+    /// Creates a point-in-time image that passes `check`. If an object is damaged, retries without the archive's
+    /// page-sorted copy of the log, using only the base backup and the ordinary log. After that it tries older base
+    /// backups.
     pub(super) fn create_with_check(
         archive: &Archive,
         mut plan: RestorePlan,
@@ -62,7 +64,7 @@ impl Origin {
         }
     }
 
-    /// Reads every object of the origin. Log may be applied to the origin concurrently.
+    /// Reads every object of this point-in-time image. Log may be applied to the image concurrently.
     ///
     /// # Errors
     /// When an object is damaged or missing.

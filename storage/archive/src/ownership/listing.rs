@@ -13,13 +13,13 @@ use crate::store::Store;
 const LISTED_OBJECT_KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::MergedTimes];
 /// The number of objects that one list request to a bucket returns.
 const OBJECTS_PER_LIST_REQUEST: usize = 1000;
-/// A new listing is saved when the number of unlisted objects reaches the size of the saved listing divided by this, or
-/// `OBJECTS_PER_LIST_REQUEST`.
+/// Controls how often the list of older log objects is saved again. A new list is due when the unlisted objects number
+/// at least the listed ones divided by this, or `OBJECTS_PER_LIST_REQUEST` if that is fewer.
 const GROWTH_DIVISOR: usize = 8;
 const MIN_NEW_OBJECTS: usize = 4;
 
-/// Builds the catalog from the saved listing and the newer objects in the store. Old orphaned images are not included.
-/// Also returns `saved` if that listing could be read.
+/// Builds the catalog from `saved`, a stored list of the older log objects, and from a listing of the newer objects.
+/// Older page images that no base backup refers to are not included. Also returns `saved` if it could be read.
 pub(crate) fn load_catalog(
     store: &Store,
     saved: Option<ObjectName>,
@@ -61,8 +61,8 @@ impl OwnedFolder {
         self.update_owner(|owner| owner.saved_listing = Some(name))
     }
 
-    /// Compares a random range of the saved listing with the store. If they differ, deletes the listing and returns
-    /// false.
+    /// Compares a random range of the saved list of older log objects with the store's contents. If they differ,
+    /// deletes the list and returns false.
     pub(crate) fn check_listing(&mut self) -> Result<bool> {
         let saved: Vec<ObjectName> = self
             .catalog
@@ -86,7 +86,8 @@ impl OwnedFolder {
         Ok(is_right)
     }
 
-    /// Deletes the saved listing if it covers any of these objects. Must be called before they are written or deleted.
+    /// Deletes the saved list of older log objects if it covers any of these objects. Must be called before they are
+    /// written or deleted.
     pub(super) fn invalidate_listing(&mut self, changed: &[ObjectName]) -> Result<()> {
         if changed.iter().any(|name| self.is_in_listing(name)) {
             self.store.delete(self.saved_listing.as_slice())?;

@@ -45,8 +45,8 @@ fn ensure_no_holds(store: &Store) -> Result<()> {
 }
 
 impl Store {
-    /// Whether the folder's name has the exact form that the archiver uses. A name such as `volume-1` could belong to
-    /// anything.
+    /// Whether the folder's name has exactly the form that the archiver gives to a volume's folder. A merely similar
+    /// name, such as `volume-1`, could belong to anything.
     fn is_volume_folder(&self) -> bool {
         let name =
             self.location.directory().map_or(self.prefix.filename(), |path| path.file_name()?.to_str());

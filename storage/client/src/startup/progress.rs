@@ -11,7 +11,8 @@ use redoubt_protocol::{Message, SegmentId};
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct ProgressTracker {
-    /// Each segment's progress: its SCL, and the page that it has requested since reaching that SCL.
+    /// Each segment's progress during recovery: its SCL, and the furthest page whose image it has requested from a peer
+    /// since reaching that SCL.
     positions: HashMap<SegmentId, (Lsn, Option<PageId>)>,
     /// When any segment last made progress.
     pub(super) last_progress_at: Instant,

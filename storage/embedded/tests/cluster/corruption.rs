@@ -42,7 +42,8 @@ fn damage_log(storage: &CrashSimStorage, nodes: &[u16]) -> usize {
     damaged
 }
 
-/// Overwrites a node's page file, except for its `first` superblocks.
+/// Overwrites a node's page file with garbage, except for the superblocks at its start. `first` is the number of
+/// superblocks to keep.
 fn damage_pages(storage: &CrashSimStorage, node: u16, first: usize) {
     let stores = files_with_prefix(storage, &format!("pages/node-{node}-"));
     assert!(!stores.is_empty(), "node {node} keeps no store");

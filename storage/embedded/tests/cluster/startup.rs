@@ -19,7 +19,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 const SECTOR_BYTES: usize = 512;
 /// The page that every mini-transaction changes.
 const BUSY_PAGE: PageId = PageId::new(0);
-/// The number of log chunks that hold enough records of the constantly changed page to trigger writing an image of it.
+/// The test changes one page constantly. After this many log chunks, that page has enough records for the node to write
+/// an image of it.
 const CHUNKS_PER_IMAGE: u64 = 6;
 /// The timeout after which a test fails. Indexing normally takes milliseconds.
 const INDEXING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -83,7 +84,8 @@ struct StartupCost {
     log_bytes: u64,
     /// Bytes read from page files during startup.
     page_bytes: u64,
-    /// The bytes of the log that one node reads to serve the first read of the constantly changed page.
+    /// The number of log bytes that one node reads after the restart, to serve the first read of the page that the test
+    /// changed constantly.
     busy_page_bytes: u64,
 }
 

@@ -18,8 +18,8 @@ use glommio::timer::Timer;
 
 /// How many times in a row a self-waking future is polled before I/O completions are processed.
 const MAX_CONSECUTIVE_POLLS: usize = 2;
-/// The timer duration used to yield to the reactor: the shortest that has not already expired when the timer is first
-/// polled.
+/// The duration of the timer with which a task yields to glommio's reactor. A shorter timer would already have expired
+/// when it is first polled.
 const SHORTEST_WAIT: Duration = Duration::from_micros(1);
 
 thread_local! {

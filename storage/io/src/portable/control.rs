@@ -149,8 +149,8 @@ trait ReservedSpace {
     fn refill(&mut self) -> io::Result<()>;
 }
 
-/// Runs `write`. If the disk is full, releases the reserved space and tries again. The space is then reserved again as
-/// soon as possible, using what the replaced file has freed.
+/// Runs `write`. If the disk is full, releases the space reserved for control files and tries again. That space is
+/// reserved again as soon as possible, from the space freed by replacing the old control file.
 fn with_reserve(
     reserve: &mut impl ReservedSpace,
     mut write: impl FnMut() -> io::Result<()>,

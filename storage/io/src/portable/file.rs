@@ -22,9 +22,9 @@ use crate::reserve::{FileKind, can_grow};
 const ZERO_FILL_STEP_BYTES: usize = 1024 * 1024;
 /// How much of a log is brought into the page cache when a read misses it.
 const READ_AROUND_BYTES: u64 = 256 << 10;
-/// How much of the start of a page file is dropped from the page cache when it is opened. This is far more than the
-/// superblocks, because the kernel drops only whole folios. Dropping the whole file would take time proportional to its
-/// size, and slow down the first reads.
+/// When a page file is opened, this many bytes at its start are dropped from the page cache, so that its superblocks
+/// are read from disk. The range is far larger than the superblocks, because the kernel drops only whole folios.
+/// Dropping the whole file would take time proportional to its size, and slow down the first reads.
 const PAGE_FILE_HEAD_BYTES: u64 = 32 << 20;
 
 /// A log file; clones share it.
@@ -134,8 +134,8 @@ impl PageDevice for PageFile {
 pub(crate) struct FileCore {
     /// The file's name in error messages.
     name: String,
-    /// The descriptor for I/O through the page cache. All flushes use it, because the kernel reports a failed
-    /// write-back once per descriptor, and the report must not go to one that is never flushed.
+    /// The descriptor for I/O through the page cache. All flushes use this descriptor, because the kernel reports a
+    /// failed write-back once per descriptor. A report to a descriptor that is never flushed would be missed.
     buffered_file: File,
     /// The descriptor for direct I/O, if that is enabled and supported.
     direct_file: Option<File>,
@@ -377,8 +377,8 @@ fn allocate(file: &File, kind: FileKind, offset: u64, len: u64) -> io::Result<bo
     }
 }
 
-/// Writes zeroes to all of a log's blocks, so that later writes change no file system metadata that their flush would
-/// have to wait for.
+/// Writes zeroes to all of a log's blocks. Later writes then change no file system metadata, so their flushes need not
+/// wait for any.
 fn fill_with_zeroes(file: &File, path: &Path, len_bytes: u64, direct: bool) -> io::Result<()> {
     if len_bytes > 0 {
         allocate(file, FileKind::Log, 0, len_bytes)?;

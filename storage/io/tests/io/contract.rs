@@ -85,7 +85,7 @@ async fn check_page_files<S: Storage>(storage: &S) {
     check_bulk_read(&other, &mut expected).await;
 }
 
-/// Bulk-reads more ranges than fit in flight at once, from data that was just written and not flushed.
+/// Checks a bulk read of more ranges than can be read concurrently. The data has just been written, and is not flushed.
 async fn check_bulk_read<P: PageDevice>(pages: &P, expected: &mut [u8]) {
     let places: Vec<FileRange> = (0..100_u64)
         .rev()

@@ -17,8 +17,8 @@ fn poll<T>(future: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
     future.poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// Returns a storage with a log whose sectors durably hold 1. Every sector was then overwritten with 2, and the odd
-/// ones with 3, without a flush.
+/// Returns a storage with one log. Every sector was filled with the value 1 and flushed. Every sector was then
+/// overwritten with 2, and the odd ones with 3, without a flush.
 fn storage_with_unflushed_writes() -> CrashSimStorage {
     let storage = CrashSimStorage::new();
     block_on(async {

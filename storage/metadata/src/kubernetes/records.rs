@@ -16,8 +16,9 @@ const MAX_WRITE_IDS: usize = 32;
 /// Kubernetes' size limit for a Secret.
 const MAX_COMPRESSED_BYTES: usize = 1 << 20;
 const MAX_UNCOMPRESSED_BYTES: usize = 32 << 20;
-/// The maximum size of an existing value that can still be updated when the store is nearly full. The last eighth of
-/// the compressed and uncompressed size limits is reserved for such updates, so that elections keep working.
+/// When the store is nearly full, an existing value can still be updated if it has at most this many bytes. That keeps
+/// elections working. The store has limits on its compressed and uncompressed size, and reserves the last eighth of
+/// each for such updates.
 const SMALL_VALUE_BYTES: usize = 1024;
 
 #[derive(Clone, Default)]

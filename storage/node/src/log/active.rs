@@ -15,8 +15,8 @@ const LINKS_PER_STEP: usize = 8192;
 /// The lowest and highest LSN of each protection group in a chunk. An ordered map, so that iteration is deterministic.
 pub type LsnRanges = BTreeMap<PgId, (Lsn, Lsn)>;
 
-/// The in-memory index from page to records for one log chunk. The chunk's size bounds its size, because every entry
-/// has a record there.
+/// The in-memory index from page to records for one log chunk. The index cannot grow without bound, because each entry
+/// belongs to a record in the fixed-size chunk.
 #[derive(Debug, Default)]
 pub struct ActiveIndex {
     entries: Vec<IndexEntry>,

@@ -50,15 +50,15 @@ pub struct BlockHeader {
     /// The ID of the log that this block was written to. It distinguishes the blocks of an earlier log in the same
     /// file.
     pub log_id: LogId,
-    /// The generation of the block's chunk: the number of chunks that the log had started when that chunk was started.
+    /// The generation of the block's chunk: the chunk's number in the order in which chunks were started.
     pub generation: LogGeneration,
     /// The byte offset at which the block was meant to be written, used to detect misdirected writes.
     pub offset: u64,
     /// Everything below this log position was already flushed when the block was created.
     pub flushed_position: LogPosition,
-    /// Where the block's copies lie; the same in all copies. The low 32 bits are the first copy's sector in the chunk,
-    /// and the high bits are the stride between copies, in sectors. If `holders` is empty, this is the records' segment
-    /// ID instead.
+    /// The location of the block's copies. The value is the same in every copy. The low 32 bits are the first copy's
+    /// sector in the chunk, and the high bits are the stride between copies, in sectors. If `holders` is empty, this is
+    /// the records' segment ID instead.
     pub copy_layout: u64,
     /// The nodes that this block belongs to. Empty in formats 2 and 3, where a copy is valid only for its own node.
     pub holders: CopySet,

@@ -32,8 +32,8 @@ impl<T: 'static> LogBlockCache<T> {
 
     /// Returns the block at `key`, using `read` on a cache miss. A failed read is not cached.
     ///
-    /// The read must not keep its chunk from being recycled, because all its callers may be cancelled before it
-    /// finishes.
+    /// `read` must not keep the block's chunk from being recycled. All callers may be cancelled, and the unfinished
+    /// read then stays in the cache.
     pub async fn get(&self, key: BlockKey, read: impl Future<Output = Option<T>> + 'static) -> Option<Rc<T>> {
         let at_hand = self.reads.borrow_mut().get(key).cloned();
         let reading = at_hand.unwrap_or_else(|| {

@@ -70,8 +70,8 @@ pub struct IndexEntry {
     pub copies: CopySet,
     /// The sector, counted from the chunk's start, at which the first copy of the block begins.
     pub first_sector: u32,
-    /// The number of sectors from one copy to the next. Zero if a scan found some copies missing, in which case one
-    /// copy is used for all nodes.
+    /// The number of sectors from one copy of the block to the next. Zero if a scan of the chunk found some copies
+    /// missing. All nodes then read the same copy.
     pub stride_sectors: u32,
     /// The size of the block's payload.
     pub payload_bytes: u32,

@@ -106,8 +106,8 @@ impl WriteLayout {
     }
 }
 
-/// Splits consecutive write groups that the same nodes store into blocks. Consecutive uncompressed batches share a
-/// block.
+/// Splits a sequence of write groups (record batches or state items) into blocks. All of them are stored by the same
+/// nodes. Consecutive uncompressed batches share a block.
 fn split_into_blocks(mut run: &[WriteGroup]) -> impl Iterator<Item = &[WriteGroup]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;

@@ -26,8 +26,8 @@ use crate::bad_sectors::read_tolerating_bad_sectors;
 
 /// How many bytes at the start of a chunk are read to find its generation number.
 const CHUNK_HEAD_BYTES: usize = 4096;
-/// How many bytes at the start of a chunk are read to find its generation number, in a log that several nodes share.
-/// This covers two state blocks, in case the write of the first was lost.
+/// How many bytes at the start of a chunk are read to find its generation number, in a log that several nodes share. A
+/// chunk starts with blocks of node state. This size covers two of them, in case the write of the first was lost.
 const SHARED_CHUNK_HEAD_BYTES: usize = 40 << 10;
 /// How many index blocks are cached per cached record block. A page lookup reads one index block in most chunks.
 const INDEX_CACHE_FACTOR: usize = 4;
@@ -344,8 +344,8 @@ impl<S: Storage> Log<S> {
         index
     }
 
-    /// Returns the nodes that have a copy of the first of `blocks`, and the stride between the copies. In old formats,
-    /// only the copies that follow one another without a gap count.
+    /// Returns the nodes that have a copy of the first of `blocks`, and the stride between the copies. In a log of an
+    /// older format, copies count only if they follow one another without a gap.
     fn find_copies(&self, bytes: &[u8], blocks: &[&ScannedBlock]) -> (CopySet, usize) {
         let first = blocks[0];
         if !first.header.holders.is_empty() {

@@ -36,8 +36,8 @@ pub const CONCURRENT_CHUNK_READS: usize = 8;
 /// The maximum capacity that a reused vector keeps between writes.
 pub(crate) const MAX_REUSED_VEC_CAPACITY: usize = 1024;
 
-/// The average write size at and above which new chunk files are not filled with zeroes first. The file system then has
-/// to update its metadata for each write, which for large writes costs less than writing everything twice.
+/// If the average log write is at least this large, new chunk files are not filled with zeroes first. The file system
+/// then has to update its metadata for each write. For large writes, that costs less than writing every block twice.
 const BULK_WRITE_BYTES: usize = 64 << 10;
 
 /// How much of an index is copied between two yield points.
@@ -214,7 +214,8 @@ impl<S: Storage> Log<S> {
         Ok(count)
     }
 
-    /// Returns how many of the write groups fit while leaving a quarter of the current chunk free.
+    /// Returns how many of `groups` (record batches or state items) can be appended while leaving a quarter of the
+    /// current chunk free.
     pub fn groups_fitting_with_reserve(&self, groups: &[WriteGroup]) -> usize {
         self.count_groups_that_fit(
             &self.ring.borrow(),
@@ -224,8 +225,8 @@ impl<S: Storage> Log<S> {
         )
     }
 
-    /// Returns how many of the write groups fit within `limit_bytes`, allowing for the chunk's index. If any fit,
-    /// `layout` is set to their layout.
+    /// Returns how many of `groups` (record batches or state items) fit within `limit_bytes`, leaving room for the
+    /// chunk's index. If any fit, `layout` is set to their layout.
     fn count_groups_that_fit(
         &self,
         ring: &ChunkRing<S::Log>,
@@ -256,7 +257,8 @@ impl<S: Storage> Log<S> {
         count
     }
 
-    /// Encodes the write groups according to their layout, and advances the cursor.
+    /// Encodes `groups` (record batches or state items) as log blocks according to their layout, and advances the log's
+    /// write position.
     fn encode(&self, ring: &mut ChunkRing<S::Log>, groups: &[WriteGroup], layout: &WriteLayout) -> IoBuf {
         let chunk = ring.chunks.back().expect("a chunk is being written");
         let (chunk_at, generation, cursor) =
@@ -504,8 +506,8 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().chunks.iter().next_back().map(|chunk| chunk.generation)
     }
 
-    /// Returns how many more chunks could be started: the free ones, plus those that the log may grow by if the device
-    /// has space.
+    /// Returns how many more chunks could be started: the free chunks, plus the chunks that the log's size limit still
+    /// allows it to create. Assumes that the device has space for them.
     pub fn available_chunk_count(&self) -> usize {
         let ring = self.ring.borrow();
         ring.free_files.len() + (self.config.max_chunks as usize).saturating_sub(ring.devices.len())

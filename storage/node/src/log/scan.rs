@@ -67,7 +67,8 @@ pub struct ChunkScan {
     pub unreadable_ranges: Vec<Range<usize>>,
     /// The highest flushed position any block recorded.
     pub flushed_position: LogPosition,
-    /// Per node of the log, the highest number of flushed blocks any block recorded.
+    /// For each node of the log, how many of its blocks in this chunk are known to have been flushed. This is the
+    /// highest such count in any block's header.
     pub flushed_blocks: [u32; MAX_NODES],
 }
 
@@ -147,8 +148,8 @@ impl ChunkScan {
 
     /// Whether a block of this node was flushed in this chunk but is now unreadable.
     ///
-    /// `slot` is the node's index in the log's node list. `flushed_at_least` is the node's block count according to a
-    /// later chunk or a footer, or zero if that is unknown.
+    /// `slot` is the node's index in the log's node list. `flushed_at_least` is how many blocks the node wrote in this
+    /// chunk, according to a later chunk or a footer, or zero if that is unknown.
     pub fn has_corruption(&self, node: NodeId, slot: usize, flushed_at_least: u32) -> bool {
         let flushed = self.flushed_blocks[slot].max(flushed_at_least);
         let mut present = vec![false; flushed as usize];
@@ -170,8 +171,9 @@ impl ChunkScan {
         parts.filter(|parts| parts.len() == count as usize)
     }
 
-    /// Returns each node's block count in the previous chunk of the log, if any node's state is still readable. All
-    /// those blocks were flushed before this chunk was started.
+    /// Returns how many blocks each node wrote in the previous chunk of the log. The counts are stored with each node's
+    /// state in this chunk, so one readable state is enough. All those blocks were flushed before this chunk was
+    /// started.
     pub fn previous_block_counts(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES]> {
         let block = self.blocks.iter().find(|block| block.header.kind == BlockKind::NodeState)?;
         let counts = bytes[block.payload.clone()].get(4..STATE_HEADER_BYTES)?;

@@ -61,8 +61,8 @@ pub fn max_index_bytes(entries: usize, groups: usize) -> usize {
     blocks * INDEX_BLOCK_BYTES + summary + SECTOR_BYTES + INDEX_BLOCK_BYTES
 }
 
-/// Computes the checksum of part of a chunk's index. It also covers the log ID and the chunk's generation number,
-/// because a torn index write can leave intact parts of the index from the file's previous use among the new ones.
+/// Computes the checksum of part of a chunk's index. The checksum also covers the log ID and the chunk's generation
+/// number. Chunk files are reused, so a torn write can leave intact parts of an older index among the new parts.
 fn checksum(log_id: LogId, generation: LogGeneration, part: &[u8]) -> u32 {
     let whose = [log_id.get().to_le_bytes(), generation.get().to_le_bytes()];
     crc32c::crc32c_append(crc32c::crc32c(whose.as_flattened()), part)

@@ -6,8 +6,8 @@ use super::ring::WriteGroup;
 use redoubt_page::PgId;
 use redoubt_protocol::{SegmentId, SharedBytes};
 
-/// The size of a state block's own header, which holds the number of parts of the state and each node's block count in
-/// the previous chunk.
+/// The size of the header inside a log block that holds part of a node's state. The header says how many parts the
+/// state has, and how many blocks each node wrote in the previous chunk.
 pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES;
 
 /// Returns one write group for each part of each node's state.

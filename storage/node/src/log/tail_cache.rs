@@ -20,11 +20,11 @@ const MIN_BUFFER_BYTES: usize = 2048;
 const PAGE_FILLING_RECORD_BYTES: usize = PAGE_BYTES / 3;
 /// A block with more records than this is not part of a bulk load, and is not searched for page-filling records.
 const MAX_BULK_LOAD_BLOCK_RECORDS: u32 = 64;
-/// How many newer cache buffers must have been started before the pages that a bulk load filled in a buffer are stored
-/// as images. Smaller loads leave their pages to normal coalescing.
+/// Delays storing the pages of a bulk load as images. The pages whose records are in one cache buffer are stored once
+/// this many newer buffers have been started. The pages of a smaller load are left to normal coalescing.
 const STORE_DELAY_BUFFERS: usize = 3;
-/// How many of the oldest cache buffers are ignored when looking for bulk-loaded pages to store. They could be reused
-/// before the pages are materialised.
+/// How many of the oldest cache buffers are ignored when looking for bulk-loaded pages to store. These buffers could be
+/// reused before the pages have been built from their records.
 const SKIPPED_OLDEST_BUFFERS: usize = 1;
 
 /// A page filled by a bulk load, and the record that filled it.
@@ -48,8 +48,8 @@ pub(super) struct TailCache {
 #[derive(Default)]
 struct Buffer {
     records: Vec<u8>,
-    /// For each batch, in ascending order: its generation, first sector and payload offset, and its offset in
-    /// `records`.
+    /// The cached batches, in ascending order. Each entry has the batch's location in the log (chunk generation, first
+    /// sector of the block, offset in the payload), and then its offset in `records`.
     batch_offsets: Vec<((LogGeneration, u32, u32), usize)>,
     /// The pages that a bulk load has filled, until `take_bulk_loaded_pages` returns them.
     bulk_loaded_pages: Vec<BulkLoadedPage>,

@@ -26,8 +26,9 @@ const EXTENTS_PER_STEP: u64 = 16;
 const MAX_HOLES_PER_CALL: usize = 64;
 
 impl<D: PageDevice> PageStore<D> {
-    /// Whether there is enough garbage to justify the writes of a sweep (a garbage collection pass). That is when
-    /// garbage exceeds half of the live data, or an eighth if `is_eager`, or a small minimum if the disk is full.
+    /// Whether there is enough garbage to justify the writes of a sweep (a garbage collection pass). Normally the
+    /// garbage must exceed half the size of the live data. With `is_eager`, an eighth is enough. On a full disk, a
+    /// small fixed amount is enough.
     pub fn needs_sweep(&self, is_eager: bool) -> bool {
         self.release_retired_blobs();
         let extents = self.file.extents.borrow();
@@ -119,8 +120,8 @@ impl<D: PageDevice> PageStore<D> {
         self.file.extents.borrow().extent_bytes
     }
 
-    /// Starts a garbage collection pass by choosing the extents to empty. They may not become free until the pass ends,
-    /// so it chooses only as many as there is free space to copy their live data to.
+    /// Starts a garbage collection pass by choosing the extents to empty. Those extents might not become free until the
+    /// pass ends, so all their live data must fit in the space that is free now.
     async fn begin_sweep(&self, max_copy_bytes: u64) -> Result<Sweep, StoreError> {
         let extents = &self.file.extents;
         let budget_bytes =

@@ -21,8 +21,8 @@ use crate::signal::yield_now;
 
 /// The maximum number of entries in one journal blob.
 const MAX_JOURNAL_BLOB_ENTRIES: usize = 512;
-/// The number of blobs in the page store's journal above which its entries are written into the index tree. This bounds
-/// the store's memory use, and how much is read when it is opened.
+/// When the page store's journal has more than this many blobs, its entries are written into the index tree. This
+/// bounds the store's memory use, and how much is read when the store is opened.
 const MAX_JOURNAL_BLOBS: usize = 256;
 /// The maximum number of segments in one blob of the table of applied LSNs.
 const TABLE_BLOB_ENTRIES: usize = 2048;

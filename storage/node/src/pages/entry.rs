@@ -22,13 +22,14 @@ pub struct PageEntry {
 }
 
 impl PageEntry {
-    /// Returns the page's LSN with its delta applied, or `None` for a version 1 slot, whose LSN is stored only in the
-    /// image.
+    /// Returns the page's LSN after its delta (the log records stored with its image) is applied. Returns `None` for a
+    /// page stored in format version 1, which keeps the LSN only in the image.
     pub fn lsn(&self) -> Option<Lsn> {
         self.image.is_none_or(|image| image.encoding != Encoding::Version1Slot).then_some(self.lsn)
     }
 
-    /// Returns a value that is equal in two stores when they have the same image and delta.
+    /// Returns a value that identifies the page's stored image and delta (later log records). Two page stores that hold
+    /// the same image and delta return the same value.
     pub fn fingerprint(&self) -> (Lsn, [Option<u32>; 2]) {
         (self.lsn, [self.image, self.delta].map(|blob| blob.map(|blob| blob.checksum)))
     }

@@ -67,8 +67,8 @@ impl ExtentAllocator {
         self.possible_holes = self.free_extents.clone();
     }
 
-    /// Returns the next extent that may lack disk space (be a hole in the file) although it is in use or about to be.
-    /// Extents are used lowest first.
+    /// Returns the next extent that needs disk space but may be a hole in the file. An extent needs space if it is in
+    /// use or will be soon. Extents are used lowest first.
     pub fn next_possible_hole(&self) -> Option<usize> {
         let is_near = |extent: &usize| self.free_extents.range(..extent).nth(2 * SPARE_EXTENTS).is_none();
         self.possible_holes
@@ -179,7 +179,8 @@ impl ExtentAllocator {
         self.free_extents.len().saturating_sub(SPARE_EXTENTS + 2 * self.extents_per_allocation())
     }
 
-    /// Removes and returns the last run of surplus extents, which is treated as a hole from now on.
+    /// Removes and returns the last consecutive free extents that will not be needed soon. From now on they are treated
+    /// as a hole in the file.
     pub fn take_surplus_extents(&mut self) -> Option<Range<usize>> {
         let (end, most) = (self.free_extents.last()? + 1, self.surplus_count().min(MAX_RUN_EXTENTS));
         let start =

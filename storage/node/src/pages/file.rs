@@ -124,8 +124,8 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(())
     }
 
-    /// Ensures that the extents reserved for freeing space exist and have disk space allocated, as far as the disk
-    /// allows.
+    /// Ensures, as far as the disk allows, that the spare extents exist and have disk space allocated. They are
+    /// reserved for the writes that are needed to free space on a full disk.
     pub async fn ensure_spare_extents(&self) -> Result<(), StoreError> {
         loop {
             let doubtful = self.extents.borrow().next_possible_hole();

@@ -82,8 +82,8 @@ impl StagedUpdates {
 
 impl<D: PageDevice> PageStore<D> {
     /// Adds new log records to a page's delta (the records stored with its image), without reading the image. Returns
-    /// `None` if the page should get a new image instead. The update is valid for every page store whose entry has the
-    /// same fingerprint.
+    /// `None` if the page should get a new image instead. The returned update is valid for every page store that holds
+    /// the same image and delta for the page.
     ///
     /// # Errors
     /// `Corrupt` when the current delta is damaged.

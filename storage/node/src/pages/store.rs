@@ -251,8 +251,8 @@ impl<D: PageDevice> PageStore<D> {
         self.applied_lsns.borrow().get(&segment).copied().unwrap_or(Lsn::ZERO)
     }
 
-    /// Whether a segment keeps only its log. Such a tail segment drops old records without applying them, so its
-    /// applied LSN advances although its page images do not contain those records.
+    /// Whether a segment is a tail segment, which keeps only its log. A tail segment drops old records without applying
+    /// them. Its applied LSN still advances, although its page images do not contain those records.
     pub fn is_log_only(&self, segment: SegmentId) -> bool {
         self.applied_lsns
             .borrow()
@@ -406,8 +406,8 @@ pub(super) fn assemble_page(
     make().ok_or(StoreError::Corrupt(id))
 }
 
-/// Returns the key for a segment's trimmed LSN, up to which its records were dropped without being applied. That LSN is
-/// stored in the table of applied LSNs.
+/// Returns the key under which the table of applied LSNs stores a segment's trimmed LSN. The segment's records up to
+/// the trimmed LSN were dropped without being applied.
 pub(crate) fn trimmed_lsn_key(segment: SegmentId) -> SegmentId {
     SegmentId::new(segment.get() | 1 << 63)
 }

@@ -53,9 +53,10 @@ impl<D: PageDevice> PageStore<D> {
         Ok(stored)
     }
 
-    /// Returns a page in parts for the reader to assemble: its stored image and delta, and the `later` records up to
-    /// `lsn`, encoded as [`PageParts`]. The caller must have held a `StoreReadGuard` since before it looked up `entry`.
-    /// Returns `None` if a blob is damaged, or if the whole page would be no larger than its parts.
+    /// Returns a page as [`PageParts`], for the reader to assemble: its stored image, the log records stored with the
+    /// image, and the records in `later`, which reach `lsn`. The caller must have held a `StoreReadGuard` since before
+    /// it looked up `entry`. Returns `None` if a blob is damaged, or if the whole page would be no larger than its
+    /// parts.
     pub(crate) async fn read_page_parts(
         &self,
         page: PageId,

@@ -12,8 +12,8 @@ use crate::error::ShardError;
 use crate::log::tail_cache::BulkLoadedPage;
 
 impl<S: Storage> Shard<S> {
-    /// Whether a bulk load has filled pages whose images can be written now, because their records may already be
-    /// coalesced.
+    /// Whether a bulk load has filled pages whose images can be written now. An image can be written once coalescing of
+    /// its records is allowed.
     pub(super) fn has_bulk_loaded_pages_to_store(&self) -> bool {
         let Some(last) = self.log.last_bulk_loaded_page().filter(|_| !self.disk_space.is_low()) else {
             return false;

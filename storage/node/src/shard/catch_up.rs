@@ -28,7 +28,8 @@ pub(super) struct TransferBuffers {
     pub(super) listings: RefCell<ListingCache>,
     pub(super) read_ahead: RefCell<BTreeMap<TransferId, DonorReadAhead>>,
     pub(super) staging_jobs: RefCell<VecDeque<StagingJob>>,
-    /// The received but uncommitted pages of incoming transfers, by node slot and segment.
+    /// The pages that incoming transfers have received but not yet committed to a page store. The key is the node's
+    /// index in the shard, and the segment.
     pub(super) staged_pages: RefCell<BTreeMap<(usize, SegmentId), StagedPages>>,
 }
 
@@ -56,8 +57,8 @@ impl<S: Storage> LocalSegments for Shard<S> {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Reports an event to `CatchUp`, and performs the resulting actions. `CatchUp::handle` documents the events during
-    /// which a segment may be borrowed.
+    /// Reports an event to the `CatchUp` state machine, and performs the resulting actions. Only some events may be
+    /// reported while the caller has a segment borrowed; `CatchUp::handle` lists them.
     pub(super) fn handle_catch_up_event(&self, event: CatchUpEvent) {
         let actions = self.catch_up.borrow_mut().handle(self.handle.now_ms(), event, self);
         for action in actions {

@@ -1,9 +1,9 @@
 //! The background loop: indexes full chunks, preallocates new ones, coalesces records into the page stores, and
 //! recycles chunks.
 //!
-//! Chunks are coalesced oldest first. Every page with a record in the chunk is brought up to the limit with all its
-//! records, including those in later chunks, which then need no work for that page. A frequently changed page is
-//! therefore written about once per cycle of the log, and the longer the cycle, the less is written.
+//! Chunks are coalesced oldest first. Every page with a record in the chunk gets all its records that may be coalesced,
+//! even those in later chunks. The later chunks then need no work for that page. A frequently changed page is therefore
+//! written about once per cycle of the log, and the longer the cycle, the less is written.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -49,7 +49,8 @@ pub(super) enum CoalesceBlocker {
     AwaitingPositions(Lsn),
     /// Every segment of a protection group is missing records.
     MissingRecords,
-    /// A page transfer to a peer needs pages as of an LSN below the one that the images would have to reach.
+    /// A transfer of pages to a peer needs them as of a fixed LSN. Coalescing the chunk would advance the page images
+    /// beyond that LSN.
     PinnedByTransfer,
 }
 
@@ -57,12 +58,13 @@ pub(super) enum CoalesceBlocker {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OutOfOrderRecords {
     Retained,
-    /// The out-of-order records were dropped. Any that remain are still waiting for log space, so none of them is in
-    /// the chunk being coalesced.
+    /// The records that arrived after a gap in their segment's log were dropped. Any such records that remain are still
+    /// waiting for log space, so none of them is in the chunk being coalesced.
     Dropped,
 }
 
-/// The state of coalescing, and of trimming, which takes its place in a tail segment.
+/// The state of coalescing and of trimming. A tail (log-only) segment does not coalesce its old records; it trims
+/// (drops) them.
 #[derive(Default)]
 pub(super) struct CoalesceState {
     /// Tracks the pages that have many log records newer than their stored images.
@@ -70,7 +72,8 @@ pub(super) struct CoalesceState {
     /// Prefetched records of the pages that are being coalesced.
     pub(super) prefetched_records: RefCell<PrefetchedRecords>,
     pub(super) pacing: RefCell<Pacing>,
-    /// The LSN of the last bulk load record for which the writer was asked to send its VDL and read floor.
+    /// The LSN in the last request made for a bulk load's pages. Such a request asks the writer to send its VDL and
+    /// read floor once they reach that LSN.
     pub(super) bulk_load_requested_lsn: Cell<Lsn>,
     is_active: Cell<bool>,
     /// Whether coalescing is waiting for a newer VDL or read floor to be persisted, for a segment to receive missing
@@ -224,7 +227,8 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Recycles the full chunks whose contents are all stored elsewhere, such as those left by a short-lived process.
-    /// The newest full chunk is kept, in case the node states at the start of the current chunk become corrupt.
+    /// The newest full chunk is kept, because it has a second copy of the nodes' state. That copy is needed if the one
+    /// in the current chunk becomes corrupt.
     fn recycle_obsolete_chunks(&self) {
         let mut full = self.log.full_chunks();
         full.pop();
@@ -300,7 +304,8 @@ impl<S: Storage> Shard<S> {
         Ok(is_free)
     }
 
-    /// Whether aborting all page transfers might free space. It does not if writes are merely outpacing coalescing.
+    /// Whether aborting all page transfers to peers might free log space. Aborting does not help if the log is full
+    /// only because writes are outpacing coalescing.
     pub(super) fn could_aborting_transfers_free_space(&self) -> bool {
         let is_pinned = |chunk: &Chunk| {
             matches!(
@@ -337,8 +342,8 @@ impl<S: Storage> Shard<S> {
         is_shed
     }
 
-    /// Persists the newer VDL and read floor that arrived with records for which the log has no space, without waiting
-    /// for those records. The new values may allow space to be freed.
+    /// Persists the VDL and read floor from batches that are waiting for log space, ahead of the batches' records. The
+    /// newer values may allow log space to be freed.
     fn persist_received_positions(&self) {
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
@@ -351,8 +356,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Drops the records that arrived after a gap in their segment's log. They keep the log full, while filling the gap
-    /// also needs log space.
+    /// Drops the records that arrived after a gap in their segment's log. They keep the log full, so the missing
+    /// records cannot be written.
     fn drop_out_of_order_records(&self) {
         let mut any = false;
         for node in &self.nodes {
@@ -407,7 +412,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns a protection group's highest SCL among the nodes with usable page stores, or `None` if no node holds the
-    /// group. Returns `MissingRecords` if some node has records up to `high` that are beyond all those SCLs.
+    /// group. Returns `MissingRecords` if that SCL is below `high` and some node has records beyond that SCL.
     pub(super) fn highest_scl(
         &self,
         pg: PgId,
@@ -434,9 +439,9 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns the highest LSN that a protection group's page images may contain, according to this node: no recovery
-    /// can truncate records up to it, and no reader needs an older page version. Returns `None` if the node's segment
-    /// is absent, retired or behind the existing images.
+    /// Returns the highest LSN that a protection group's page images may contain, according to this node. No recovery
+    /// can truncate records up to that LSN, and no reader needs an older page version. Returns `None` if the node has
+    /// no segment of the group, or the segment has left the group or is behind the existing images.
     pub(super) fn stable_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
@@ -459,11 +464,11 @@ impl<S: Storage> Shard<S> {
         Some(if is_recovering && is_short() { persisted } else { persisted.min(floor) })
     }
 
-    /// Returns the pages that must be written to coalesce a chunk. Also returns each protection group's applied LSN
-    /// after that, which is the group's last valid record in the chunk.
+    /// Returns the pages that must be written to coalesce a chunk. Also returns the applied LSN that each protection
+    /// group will then have: the LSN of its last valid record in the chunk.
     ///
-    /// A gap that was filled late, or a repair, puts records with lower LSNs in later chunks. Their pages are included,
-    /// because the applied LSN cannot advance without them.
+    /// Later chunks can hold records with lower LSNs, after a repair or when a gap was filled late. The pages of those
+    /// records are included, because the applied LSN cannot advance without them.
     async fn pages_to_coalesce(
         &self,
         chunk: &std::rc::Rc<Chunk>,
@@ -529,8 +534,8 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Writes the page stores' commit sequence numbers to the log, and waits until they are durable. Required before a
-    /// chunk is recycled, so that a store that later falls back to an older superblock is detected as lacking that
-    /// chunk's records.
+    /// chunk is recycled. If a store later falls back to an older superblock, the logged number reveals that the store
+    /// lacks the recycled chunk's records.
     pub(super) async fn log_store_commits(&self) {
         if !self.is_running.get() || self.is_closed.get() {
             // The state at the start of the next generation will record them.

@@ -1,7 +1,7 @@
-//! Reports on a node's own copies of pages, for the writer to compare (decision 95).
+//! Reports on a node's own copies of pages, so that the writer can compare the copies of different nodes (decision 95).
 //!
-//! This code neither uses the page cache nor triggers new images. The nodes of a shard share both, so either would hide
-//! a difference.
+//! This code neither uses cached pages nor causes new page images to be written. The nodes of a shard share cached
+//! pages and new images, so either would hide a difference between the nodes.
 
 use std::rc::Rc;
 
@@ -64,7 +64,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Replays the node's records up to `upto` on its stored image, as far as they apply.
+    /// Applies the node's log records up to `upto` to the node's stored image of a page. A record that cannot be
+    /// applied is not an error.
     async fn replay_local_page_copy(
         &self,
         slot: usize,

@@ -18,7 +18,8 @@ use crate::pages::store::PageStore;
 
 pub(super) const IDENTITY_FILE_NAME: &str = "shard";
 const MAGIC: u32 = u32::from_le_bytes(*b"RdSh");
-/// The identity's format version. Version 1 has no store count after the nodes, because each node has its own store.
+/// The format version of a shard's identity file. Version 1 does not record the number of page stores, because each
+/// node has its own.
 const VERSION: u32 = 2;
 
 /// A shard's persistent identity and layout, written when it is created.
@@ -31,7 +32,8 @@ pub struct ShardIdentity {
     /// The nodes, each with the random ID of its page store. A damaged store is replaced under a new ID, so that an old
     /// file is never mistaken for the new one.
     pub nodes: Vec<(NodeId, u64)>,
-    /// The number of page stores. The first nodes have one each, and the others share these round-robin.
+    /// The number of page stores. That many nodes, the first in the shard, have one store each. The remaining nodes are
+    /// assigned to the same stores round-robin.
     pub store_count: usize,
 }
 
@@ -226,8 +228,8 @@ impl<S: Storage> Node<S> {
             .is_some_and(|segment| self.segments.borrow().get(&segment).is_some_and(SegmentCore::is_retired))
     }
 
-    /// Adds a segment to the node. It replaces any earlier segment of the same protection group, which the group has
-    /// since dropped.
+    /// Adds a segment to the node. If the node has an earlier segment of the same protection group, that segment has
+    /// already left the group, and is replaced.
     pub(super) fn insert_segment(&self, core: SegmentCore) {
         let address = core.control_state().address;
         let before = self.segment_by_group.borrow_mut().insert(address.pg, address.segment);

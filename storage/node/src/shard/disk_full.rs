@@ -19,7 +19,8 @@ pub(super) struct DiskSpaceState {
     last_check_tick: Cell<Option<u64>>,
     /// The periodic tick at which writers were last notified that the disk is full.
     full_report_tick: Cell<Option<u64>>,
-    /// The periodic tick at which a writer last requested reserved space for records that free space.
+    /// The periodic tick at which a writer last asked to use reserved space. A writer asks in order to write records
+    /// that will free space.
     reserve_request_tick: Cell<Option<u64>>,
 }
 
@@ -96,8 +97,8 @@ impl<S: Storage> Shard<S> {
         asked_at.is_some_and(|nudge| self.handle.periodic_ticks() < nudge + USE_RESERVE_DURATION.as_secs())
     }
 
-    /// Whether the page files have grown into the disk space that is normally kept free. No new chunk is then started
-    /// for writers' records, not even a free one, because free chunks must be deleted to restore that space.
+    /// Whether the page files have grown into the disk space that is normally kept free. Free log chunks must then be
+    /// deleted to restore that space. Writers' records may therefore not start a new chunk, even if a free one exists.
     pub(super) fn is_reserved_disk_space_in_use(&self) -> bool {
         self.storage.disk_reserve().is_some_and(|reserve| reserve.is_used_while_locked())
     }

@@ -38,8 +38,8 @@ const MAX_RECORD_CATCH_UP_CHUNKS: usize = 8;
 pub(super) struct DonorReadAhead {
     /// The message after the one that was sent last.
     next_message: Option<Images>,
-    /// The next pages to send that have log records which are not in their images yet, and the LSN up to which the log
-    /// was searched.
+    /// The next pages to send whose stored images lack some of their log records. Paired with the LSN up to which the
+    /// log was searched for such pages.
     changed_pages_in_log: Option<(Lsn, Rc<ChangedPages>)>,
 }
 
@@ -60,8 +60,8 @@ impl<S: Storage> Shard<S> {
         self.process_outputs(slot, core);
     }
 
-    /// Whether a peer that is missing the records above `above` should be sent pages instead of records. That is when
-    /// the missing records that have already been coalesced span many log chunks.
+    /// Whether a peer that is missing the records above `above` should be sent pages instead of records. It should if
+    /// many log chunks hold records that the peer lacks and that this node has already coalesced.
     pub(super) fn is_peer_far_behind(&self, pg: PgId, above: Lsn, coalesced: Lsn) -> bool {
         above < coalesced
             && self.log.chunks_overlapping(pg, above, coalesced).len() > MAX_RECORD_CATCH_UP_CHUNKS
@@ -218,8 +218,9 @@ impl<S: Storage> Shard<S> {
         Ok(images)
     }
 
-    /// Returns the pages that have log records above the applied LSN and at or below the transfer's LSN, starting at
-    /// the first page of `offer`. Looks up enough for several messages.
+    /// Finds the pages of a transfer that need log records applied before they are sent. These have records above the
+    /// applied LSN and at or below the transfer's LSN. The search starts at the first page of `offer`, and finds enough
+    /// pages for several messages.
     async fn find_pages_changed_in_log(
         &self,
         slot: usize,
@@ -246,8 +247,8 @@ impl<S: Storage> Shard<S> {
         Ok(pages)
     }
 
-    /// Returns the lowest LSN pinned by any outgoing page transfer of a protection group. Images must stay at or below
-    /// it.
+    /// Each transfer to a peer sends pages as of a fixed LSN. Returns the lowest such LSN among a protection group's
+    /// transfers. The group's page images must stay at or below it.
     pub(super) fn pinned_lsn(&self, pg: PgId) -> Option<Lsn> {
         self.catch_up.borrow().pinned_lsn(pg)
     }

@@ -1,11 +1,11 @@
 //! Writes images of frequently changed (hot) pages early.
 //!
-//! A page's records stay only in the log until its oldest chunk is coalesced, which may be gigabytes later. For most
-//! pages that is a few records. Some pages are changed by every transaction, and their first read after a restart would
-//! have to collect and apply hundreds of thousands. So the records of hot pages are counted as chunks fill up, and a
-//! page with many gets an image at that time. The records stay in the log.
+//! A page's records stay only in the log until the oldest chunk with one of them is coalesced, which may be gigabytes
+//! later. Most pages have only a few records by then. But some pages are changed by every transaction, and their first
+//! read after a restart would have to collect and apply hundreds of thousands. So the records of hot pages are counted
+//! whenever a chunk fills up, and a page with many gets an image. The records stay in the log.
 //!
-//! A page also gets an image when a second read has had to apply its records, if there were a few dozen of them or
+//! A page also gets an image when two reads have had to apply its records. This requires a few dozen records, unless
 //! there are hardly any writes.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -22,11 +22,11 @@ use crate::log::page_hash::PageHash;
 
 /// A page gets a new image when it has this many log records that are newer than its stored image.
 const LONG_CHAIN_RECORDS: u32 = 512;
-/// When a page has this many log records that are newer than its stored image, a new image is urgent, and coalescing
-/// does not pause until it is written.
+/// When a page has this many log records that are newer than its stored image, a new image is urgent. Coalescing then
+/// does not pause for other threads until the image is written.
 const URGENT_CHAIN_RECORDS: u32 = 16 * LONG_CHAIN_RECORDS;
-/// While writes are arriving, a read must apply at least this many records to justify storing an image. Fewer are
-/// cheaper to apply again.
+/// While writes are arriving, a page that a read has built is stored as an image only if the read applied at least this
+/// many records. With fewer, it is cheaper to apply them again on the next read.
 const MIN_READ_RECORDS_FOR_IMAGE: usize = 32;
 /// Pages materialised by reads are stored once this many have accumulated, or at the next periodic tick.
 const IMAGE_BATCH_PAGES: usize = 1024;
@@ -42,8 +42,8 @@ pub(super) struct HotPages {
     pub(super) has_urgent_page: bool,
     /// The pages to which one read has had to apply log records since their last image was written.
     pages_read_once: HashSet<PageId, PageHash>,
-    /// The pages to which a second read has had to apply log records. They are kept as that read built them, ready to
-    /// be stored as images.
+    /// The pages whose log records have had to be applied by two reads. Each is kept as the second read built it, ready
+    /// to be stored as an image.
     materialised_pages: BTreeMap<PageId, Page>,
 }
 
@@ -89,8 +89,8 @@ impl HotPages {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Records that a read applied `records` records to a page. If that is many, schedules an image so that the next
-    /// read need not.
+    /// Notes that a read applied `records` log records to a page. If there were many, schedules a new image of the
+    /// page, so that the next read need not apply them again.
     pub(super) fn on_page_materialised(&self, image: &Page, records: usize) {
         let page = image.page_id();
         self.update_counters(|counters| counters.records_applied += records as u64);

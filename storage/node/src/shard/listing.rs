@@ -1,8 +1,7 @@
-//! Lists the log locations of a segment's records in LSN order.
+//! Lists the log locations of a segment's records in LSN order, for a peer that is catching up.
 //!
-//! A chunk's index is ordered by page, so a listing has to read and sort all of it, and a chunk of compressed records
-//! can fill a hundred messages. The rest of a listing after one message is therefore cached for the peer's next
-//! request.
+//! A chunk's index is ordered by page, so a listing has to read and sort the whole index. But one message may carry
+//! only a hundredth of a chunk's records. The unsent part of a listing is therefore cached for the peer's next request.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;

@@ -23,7 +23,7 @@ use crate::signal::yield_now;
 
 /// How many bytes of log blocks are read ahead at a time.
 const READ_AHEAD_BYTES: usize = 1 << 20;
-/// Up to this many blocks of a chunk are read individually, rather than with a bulk read.
+/// If at most this many blocks of a log chunk are needed, they are read one by one rather than with a bulk read.
 const MAX_INDIVIDUAL_READS: usize = 8;
 /// The number of records applied before yielding to the shard's other work.
 const RECORDS_PER_YIELD: usize = 256;
@@ -155,9 +155,9 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Applies the node's untruncated records in `(above, upto]` to a page, and also returns how many there were. A
-    /// segment is read only where it has every record, so a record that the log has only for another node counts as
-    /// lost.
+    /// Applies the node's untruncated records in `(above, upto]` to a page, and also returns how many there were. The
+    /// node's segment is expected to have every record in that range. So if the shared log has a record only for
+    /// another node, this node's copy counts as lost.
     pub(super) async fn apply_records(
         &self,
         work: &PageJobPool,
@@ -314,7 +314,7 @@ impl<S: Storage> Shard<S> {
         found.ok_or_else(|| MaterialiseError::DamagedBlock(Box::new(locations[0].clone())))
     }
 
-    /// Reads a block. If it is in the read-ahead plan, also reads the blocks that follow it there.
+    /// Reads a log block. If the block is among those planned for read-ahead, also reads the next planned blocks.
     async fn read_block(
         &self,
         slot: usize,

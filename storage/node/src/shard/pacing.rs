@@ -1,8 +1,8 @@
 //! Paces coalescing, so that it leaves contended CPUs to other threads while the log has space (decision 87).
 //!
-//! Time slices divide a shard's own thread, but the kernel sees only a thread that never sleeps. It makes such a thread
-//! wait in the run queue, which also delays the next append. So when the thread has had to wait for a CPU, coalescing
-//! pauses after each millisecond. The pauses shrink as the log fills, and stop before writers are throttled.
+//! A shard's tasks take turns on one thread, but the kernel sees only a thread that never sleeps. The kernel makes such
+//! a thread wait in the run queue, which also delays the next log append. So when the thread has had to wait for a CPU,
+//! coalescing pauses after each millisecond. The pauses shrink as the log fills, and stop before writers are throttled.
 
 use std::time::Duration;
 
@@ -20,8 +20,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(16);
 const NO_PAUSE_FILL_PERMILLE: u16 = 500;
 /// CPU contention is measured over periods of at least this length.
 const MEASUREMENT_PERIOD: Duration = Duration::from_millis(50);
-/// The CPUs count as contended if the thread spent at least one part in this many of a measurement period waiting for a
-/// CPU.
+/// The CPUs count as contended if the thread waited for a CPU for at least the measurement period divided by this.
 const CONTENTION_DIVISOR: u32 = 8;
 
 /// The operating system services that a shard needs to pace its coalescing.

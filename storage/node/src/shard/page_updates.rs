@@ -30,7 +30,8 @@ const MAX_DELTA_RECORDS: usize = 32;
 /// it compresses on its own thread.
 const PAGES_PER_YIELD: usize = 8;
 
-/// While coalescing a chunk, pages with scattered records in up to this many later chunks may be updated too.
+/// While a chunk is coalesced, up to this many later chunks are searched for more pages to update at the same time.
+/// Those are pages whose records are scattered over many log blocks.
 const LOOK_AHEAD_CHUNKS: usize = 16;
 /// When the log is this full, in thousandths, coalescing a chunk no longer includes pages from later chunks, because
 /// commits may be waiting for the chunk to be freed.
@@ -58,8 +59,8 @@ pub(super) struct ImageTarget {
 
 /// The state of one pass of writing page updates to the stores.
 struct UpdatePass {
-    /// The written but uncommitted updates of each node, or `None` if its page store is unusable or is updated by
-    /// another node.
+    /// For each node, the page updates that are written but not committed. `None` if the node's page store is unusable,
+    /// or is shared and updated by another node.
     staged_updates: Vec<Option<StagedUpdates>>,
     pending_updates: Vec<PageUpdate>,
     pending_bytes: usize,
@@ -70,9 +71,9 @@ struct UpdatePass {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Brings these pages up to their target LSNs on every node, and records the applied LSNs in the same commit. After
-    /// `max_images` updates it commits those, and leaves the rest for later. It continues past pages that cannot be
-    /// materialised, so that one pass finds all damage and the next has only those pages left.
+    /// Brings these pages up to their target LSNs on every node, and records the applied LSNs in the same commit. Stops
+    /// after `max_images` updates, commits them, and leaves the rest for later. A page that cannot be materialised is
+    /// skipped. One call therefore finds all damage, and the next call has only the skipped pages left.
     pub(super) async fn update_pages(
         &self,
         pages: BTreeMap<PageId, ImageTarget>,
@@ -183,8 +184,8 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Computes the update that brings a page to its target LSN, unless all page stores are already up to date. Uses
-    /// the first node with undamaged copies, since nodes at the same LSN hold identical bytes. One store being up to
-    /// date does not imply that the others are: a crash may have come between their commits, or one may have been full.
+    /// the first node with undamaged copies, since nodes at the same LSN hold identical bytes. Every store is checked,
+    /// because one store may be behind the others after a full disk or a crash between their commits.
     async fn compute_update(&self, page: PageId, target: ImageTarget) -> Result<ComputedUpdate, ShardError> {
         let ImageTarget { pg, max_lsn, .. } = target;
         let mut any_damage = false;
@@ -343,8 +344,8 @@ impl<S: Storage> Shard<S> {
         Ok(outcome)
     }
 
-    /// Notifies segments of the LSNs up to which their durable page images now contain all records, whether the images
-    /// were built from their own records or from another node's.
+    /// Tells each segment its new applied LSN: its durable page images now contain all records up to that LSN. The
+    /// images may have been built from another node's copies of the records.
     pub(super) fn notify_applied_lsns(&self, applied: Vec<(SegmentId, Lsn)>) {
         for (segment, lsn) in applied {
             let Some(slot) = self.slot_of_segment(segment) else { continue };
@@ -358,8 +359,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns a protection group's highest applied LSN on any node. The log may have dropped records up to it, so a
-    /// segment whose SCL is lower cannot be completed from the remaining log.
+    /// Returns a protection group's highest applied LSN on any node. The log may have dropped records up to that LSN. A
+    /// segment with a lower SCL therefore cannot catch up from the remaining log.
     pub(super) fn max_applied_lsn(&self, pg: PgId) -> Lsn {
         let whole = self.nodes.iter().filter(|node| !node.needs_rebuild.get());
         let contained = whole.filter_map(|node| {
@@ -457,8 +458,9 @@ impl ComputedUpdate {
 }
 
 impl<S: Storage> Node<S> {
-    /// Returns the new applied LSN of each of the node's segments for which it advances. `contained` is each protection
-    /// group's previous highest applied LSN on any node.
+    /// Returns those of the node's segments whose applied LSN advances, each with its new LSN from `applied`.
+    /// `contained` has each protection group's previous highest applied LSN on any node. A segment whose SCL is below
+    /// that does not advance.
     fn advanced_applied_lsns(
         &self,
         applied: &BTreeMap<PgId, Lsn>,

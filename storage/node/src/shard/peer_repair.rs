@@ -1,9 +1,9 @@
 //! Repair from other shards: a node that is alone in its shard requests the pages that it cannot materialise from its
 //! peers.
 //!
-//! A peer's page replaces a damaged image, and also the page's records in a damaged block, because records below an
-//! image are never read. It contains nothing that a recovery could truncate, and is stored as the image once the local
-//! coalescing limit reaches its LSN.
+//! A peer's page replaces a damaged image. It also makes the page's records in a damaged log block unnecessary, because
+//! records older than an image are never read. The peer's page contains nothing that a recovery could truncate. It is
+//! stored as the image once this node may coalesce up to the page's LSN.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -58,8 +58,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Requests the damaged pages from the peers of this gossip round. The request ID carries the LSN up to which the
-    /// response must be complete.
+    /// Requests each damaged page from the peer chosen for this gossip round. The returned page must include all its
+    /// records up to a certain LSN, which is also used as the request's ID.
     pub(super) fn request_repair_pages(&self, round: u64) {
         let (by_group, segments) = (self.nodes[0].segment_by_group.borrow(), self.nodes[0].segments.borrow());
         for (page, wanted) in self.repairs.peer_repairs.borrow().iter().take(MAX_PAGES_PER_ROUND) {

@@ -10,8 +10,8 @@ use crate::log::compression::BlockCompressor;
 use crate::log::entry::CopySet;
 use crate::log::ring::{MAX_REUSED_VEC_CAPACITY, WriteGroup};
 
-/// How many of the most recently queued log writes are searched for an identical write from another node, with which a
-/// new write can be merged.
+/// When several nodes of a shard queue the same log write, the writes are merged. This is how many of the most recently
+/// queued writes are searched for a match.
 const DUPLICATE_SEARCH_DEPTH: usize = 8;
 
 /// A write requested by segment state machines, and the nodes that share it.
@@ -104,8 +104,8 @@ pub struct PendingWrites {
     urgent_writes: VecDeque<PendingWrite>,
     /// Pending writes of log records, with the VDL and other positions that they came with.
     record_writes: VecDeque<PendingWrite>,
-    /// The writes that an earlier attempt had no space for. They go before other records. Some records of a write may
-    /// already be in the log.
+    /// The writes that did not fit in the log on an earlier attempt. They are written before other records. Some
+    /// records of such a write may already be in the log.
     deferred_batch: WriteBatch,
     pub(super) compressor: BlockCompressor,
 }
@@ -115,10 +115,11 @@ pub struct PendingWrites {
 pub struct WriteBatch {
     /// The write groups, in order.
     pub groups: Vec<WriteGroup>,
-    /// For each write group, the pending write that it completes, if it is that write's last group.
+    /// A pending write is split into write groups, the units that the log appends. This has one entry per group: the
+    /// pending write if the group is its last, and otherwise `None`.
     completed_by_group: Vec<Option<PendingWrite>>,
-    /// How many write groups at the front are urgent, and so may use the log space that is reserved from ordinary
-    /// records.
+    /// How many of the first write groups (units that the log appends) are urgent. Urgent writes may use reserved log
+    /// space, which ordinary records may not.
     urgent_group_count: usize,
     /// Whether the start of the first record batch is already in the log.
     pub is_partly_written: bool,
@@ -144,7 +145,8 @@ fn has_same_records(
 }
 
 impl PendingWrites {
-    /// Queues a write of records. An identical write from another node is merged with it into one write group.
+    /// Queues a write of records. If another node has queued an identical write, the two are merged and appended to the
+    /// log as one unit.
     #[inline]
     pub fn push_records(
         &mut self,
@@ -189,8 +191,8 @@ impl PendingWrites {
         self.urgent_writes.push_back(PendingWrite::new(slot, segment, 0, content));
     }
 
-    /// Cancels a queued write of records, unless it has already started. A partial write is harmless, because it
-    /// belongs to a superseded epoch.
+    /// Cancels a queued write of records from a superseded epoch, unless the write has already started. Because of that
+    /// epoch, a partly written batch is harmless.
     pub fn discard(&mut self, slot: usize, segment: SegmentId, token: PersistToken) {
         for intent in self.record_writes.iter_mut().chain(&mut self.urgent_writes) {
             let names = intent.copies.contains(slot)
@@ -279,8 +281,8 @@ impl PendingWrite {
 }
 
 impl WriteBatch {
-    /// Returns how many write groups at the front are urgent, and so may use the log space that is reserved from
-    /// ordinary records.
+    /// Returns how many of the first write groups (units that the log appends) are urgent. Urgent writes may use
+    /// reserved log space, which ordinary records may not.
     pub fn urgent_group_count(&self) -> usize {
         self.urgent_group_count
     }
@@ -306,8 +308,8 @@ impl WriteBatch {
         self.completed_by_group.push(Some(intent));
     }
 
-    /// Removes the first `count` write groups, which are now durable, and adds the writes that they finish to
-    /// `completed`.
+    /// Removes the first `count` write groups (units that the log appends), which are now durable. Each pending write
+    /// whose last group is among them is added to `completed`.
     pub fn complete_groups(&mut self, count: usize, completed: &mut Vec<CompletedWrite>) {
         self.groups.drain(..count);
         if count > self.urgent_group_count {

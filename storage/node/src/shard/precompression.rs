@@ -25,9 +25,9 @@ const MIN_BULK_LOAD_BLOCKS: usize = 4;
 const BLOCKS_PER_YIELD: usize = 8;
 
 impl<S: Storage> Shard<S> {
-    /// Whether to fetch and compress the next records while this write is in progress. That is not done over a network,
-    /// where the writer compresses them. Nor is it done when the log is nearly full, because each fetch must then bring
-    /// the newest VDL, which lets space be freed (README, rule 7).
+    /// Whether to fetch and compress the next records while this write is in progress. False over a network, where the
+    /// writer compresses the records. Also false when the log is nearly full: records are then fetched as late as
+    /// possible, because the newer VDL that comes with them lets space be freed (rule 7 in this crate's README).
     #[inline]
     pub(super) fn should_precompress(&self, groups: &[WriteGroup]) -> bool {
         groups.len() >= MIN_BULK_LOAD_BLOCKS

@@ -23,8 +23,8 @@ use crate::time_slice::{radix_sort, yield_if_due};
 
 /// A page's log records count as scattered, and are prefetched, if they are in at least this many blocks.
 const MIN_SCATTERED_BLOCKS: usize = 8;
-/// How many pages are skipped without an index lookup after finding a page whose records are not worth prefetching.
-/// Applies only while few such lookups succeed.
+/// When a page's log records turn out not to be worth prefetching, this many following pages are skipped without an
+/// index lookup. Pages are skipped only while few lookups find records worth prefetching.
 const PAGES_SKIPPED_PER_MISS: usize = 7;
 /// The estimated memory use of one record and its location.
 const BYTES_PER_RECORD: usize = 128;
@@ -66,9 +66,9 @@ struct PrefetchBatch {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Takes the next batch of at least one page to coalesce, and prefetches the log records of up to `max_pages` of
-    /// them. Pages with scattered records in the later chunks `ahead` may be added. Read errors are ignored here,
-    /// because materialising the page hits them again and handles them.
+    /// Takes the next batch of pages to coalesce (at least one), and prefetches the log records of up to `max_pages` of
+    /// them. `ahead` lists later chunks; pages whose records there are scattered over many blocks may be added. Read
+    /// errors are ignored here. They occur again, and are handled, when the page is materialised.
     pub(super) async fn prefetch_records(
         &self,
         pages: &mut IntoIter<PageId, ImageTarget>,
@@ -113,9 +113,9 @@ impl<S: Storage> Shard<S> {
         batch.locations.len() < self.prefetch_bytes() / BYTES_PER_RECORD
     }
 
-    /// Adds the pages of later chunks whose records are scattered over many blocks, if the batch already has to read
-    /// more than a chunk's worth of blocks. Otherwise coalescing each later chunk would reread the same blocks for only
-    /// a few more pages.
+    /// Adds to a coalescing batch the pages of later chunks whose records are scattered over many blocks. This is done
+    /// only if the batch already has to read more than a chunk's worth of blocks. Without it, coalescing each later
+    /// chunk would reread the same blocks for only a few more pages.
     async fn add_pages_of_later_chunks(
         &self,
         slot: usize,
@@ -176,8 +176,9 @@ impl<S: Storage> Shard<S> {
         (stored < target.min_lsn).then_some(stored)
     }
 
-    /// Returns the locations of the log records that a page needs on this node, if they are spread over many blocks and
-    /// not all cached. Cached records are included, because a bulk job evicts them before the page is materialised.
+    /// Returns the locations of the log records that a page needs on this node. Returns `None` if the records are in
+    /// few blocks, or are all cached. If only some are cached, those are returned too, because a bulk job evicts them
+    /// before the page is materialised.
     async fn scattered_records(
         &self,
         slot: usize,

@@ -11,15 +11,15 @@ use crate::time_slice::SliceMeasure;
 
 /// The longest pause of the write loop for coalescing, used when the log is full.
 const MAX_PAUSE: Duration = Duration::from_millis(8);
-/// The size of a log write after which the write loop pauses for the full time to let coalescing run. A smaller write
-/// is followed by a proportionally shorter pause.
+/// After a log write, the write loop may pause to let coalescing run. A write of at least this size is followed by the
+/// full pause, and a smaller write by a proportionally shorter one.
 const WRITE_BYTES_FOR_FULL_PAUSE: usize = 64 << 10;
 /// How full the log must be, in thousandths, before the write loop pauses for coalescing. Below this, coalescing gets
 /// only the time that writes leave free.
 const PAUSE_START_PERMILLE: u16 = 500;
 const FULL_PERMILLE: u16 = 1000;
-/// The change in how full the log is, in thousandths, that is reported to writers immediately. A smaller change waits
-/// for the next periodic tick.
+/// If the log's fill level changes by this many thousandths, the new level is reported to writers immediately. A
+/// smaller change waits for the next periodic tick.
 const REPORTED_CHANGE_PERMILLE: u16 = 20;
 
 /// How full the log was when that was last reported to writers, and the periodic tick of the report.
@@ -30,8 +30,8 @@ pub(super) struct FillReport {
 }
 
 impl FillReport {
-    /// Whether this report should be sent, given the last one. A report expires at the writer, so a non-zero one is
-    /// repeated after each periodic tick.
+    /// Whether to send this report of the log's fill level, given the last one sent. The writer lets a report expire,
+    /// so a non-zero level is sent again after each periodic tick.
     fn should_send(self, last: Self) -> bool {
         match self.fill_permille {
             0 => last.fill_permille > 0,
@@ -56,8 +56,8 @@ impl<S: Storage> Shard<S> {
         )
     }
 
-    /// Reports to writers how full the log is. It reports zero while throttling them would not help, because coalescing
-    /// is blocked or the disk is low on space.
+    /// Reports to writers how full the log is, so that they can throttle themselves. Reports zero while throttling
+    /// would not help: when coalescing is blocked, or the disk is low on space.
     pub(super) fn report_log_fill(&self) {
         let can_catch_up = self.coalescing.is_active()
             && !self.disk_space.is_low()

@@ -138,9 +138,9 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the LSN up to which the page store already contains a segment's records. A transfer omits the pages that
-    /// have not changed since then. Returns `None` if the store may lack such pages, because the segment is retired or
-    /// the store was rebuilt from one that was behind.
+    /// Returns the LSN up to which the page store already contains a segment's records. A peer that sends pages to the
+    /// segment omits those that have not changed since that LSN. Returns `None` if the store may lack unchanged pages:
+    /// when the segment has left its protection group, or the store was rebuilt from a store that was behind.
     fn transfer_base_lsn(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
         let segments = self.nodes[slot].segments.borrow();
         let status = segments.get(&segment).filter(|core| !core.is_retired())?.status(RequestId::new(0));
@@ -228,8 +228,8 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// Verifies a message's pages, and returns updates for those in `pages`. Returns `None` unless all are valid, in
-/// ascending order, not before the range, and not newer than `upto`.
+/// Verifies the pages in a message from a peer, and returns updates for those in the range `pages`. Returns `None` if
+/// any page is invalid, out of ascending order, below that range, or newer than `upto`.
 async fn verify_received_pages(
     work: &PageJobPool,
     images: Vec<StoredPage>,

@@ -30,8 +30,8 @@ const PAGES_PER_YIELD: usize = 256;
 const MAX_QUEUED_DISCARDS: usize = 4 << 20;
 /// How long a page store commit that frees space may use the reserved space of a full disk.
 const RESERVE_UNLOCK_TIME: Duration = Duration::from_secs(1);
-/// Limits the extra space that a page store's garbage collection may use to the free disk space divided by this,
-/// because other stores may share the disk.
+/// A page store's garbage collection may use extra disk space, up to the free disk space divided by this. It may not
+/// use all, because other stores may share the disk.
 const SWEEP_SPACE_DIVISOR: u64 = 16;
 
 #[derive(Default)]
@@ -42,8 +42,8 @@ pub(super) struct ReclaimState {
     emptied_segments: RefCell<BTreeSet<SegmentId>>,
     /// The periodic tick at which the write loop last checked for space to reclaim.
     last_check_tick: Cell<u64>,
-    /// The periodic tick and the count of recycled chunks when space reclamation last started. Failed work is retried
-    /// only after one of the two has changed.
+    /// When space reclamation last started: the periodic tick, and the number of chunks recycled by then. Failed work
+    /// is retried only after one of the two has changed.
     last_start_tick_and_chunks: Cell<(u64, u64)>,
 }
 
@@ -141,7 +141,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the first queued page discards of one protection group whose LSNs may already be coalesced.
+    /// Returns the next queued log records that discard a page, all from one protection group. Only records whose LSNs
+    /// are low enough to be coalesced are returned.
     fn next_discards(&self) -> Option<(PgId, Vec<(PageId, Lsn)>)> {
         let mut discards = self.reclaim.discards.borrow_mut();
         discards.retain(|pg, queue| {
@@ -198,8 +199,8 @@ impl<S: Storage> Shard<S> {
         if staged.is_empty() { Ok(()) } else { store.commit_staged(staged, &[]).await }
     }
 
-    /// Returns a segment that has left its protection group and whose pages can be removed, with its page range. Nodes
-    /// that share a shard also share page images, so they never remove such pages.
+    /// Returns a segment that has left its protection group and whose pages can be removed, with its page range. Always
+    /// returns `None` in a shard with several nodes, because those nodes share page images.
     fn next_retired_segment(&self) -> Option<(SegmentId, Range<u64>)> {
         let [node] = self.nodes.as_slice() else { return None };
         let (segments, emptied) = (node.segments.borrow(), self.reclaim.emptied_segments.borrow());
@@ -237,8 +238,8 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Whether the log has more free chunk files than it should keep. Some are kept, because recreating a file costs as
-    /// much as writing it once more. A busy log keeps twice the coalescing threshold. An idle log keeps no more than
-    /// the threshold, and no more than the stored pages would fill.
+    /// much as writing it once more. A busy log keeps twice the number of full chunks at which coalescing starts. An
+    /// idle log keeps at most that number, and no more files than the stored pages would fill.
     pub(super) fn has_surplus_log_files(&self) -> bool {
         let kept = if self.disk_space.is_store_full() || self.disk_space.is_low() {
             0

@@ -96,8 +96,8 @@ impl<S: Storage> Shard<S> {
         Ok((shard, oldest_needed))
     }
 
-    /// Fails if a protection group's only segment is damaged. No peer can repair it, and starting a new log chunk would
-    /// hide the loss from the next startup.
+    /// Fails if a protection group has only one segment and that segment is damaged. No peer can repair it. Startup
+    /// must not continue, because a new log chunk would hide the loss from the next startup.
     fn check_unreplicated_segments(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         let segments = node.segments.borrow();
@@ -151,8 +151,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Marks the segments of nodes whose page store is unusable as damaged. A store that several nodes share is rebuilt
-    /// first, before any request is served, because a recovery might find no quorum without those nodes.
+    /// Marks a node's segments as damaged if its page store is unusable. If several nodes share that store, it is
+    /// rebuilt first, before any request is served. Without those nodes, a recovery might find no quorum.
     pub(super) async fn handle_lost_stores(&self) -> Result<(), ShardError> {
         if self.identity.borrow().store_count < self.nodes.len() {
             self.rebuild_lost_stores().await?;
@@ -163,8 +163,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Frees space so that a new log chunk can be started. Chunks from generation `keep` on hold the nodes' state, and
-    /// must stay until then.
+    /// Frees space so that a new log chunk can be started. The chunks with generation `keep` or later hold the nodes'
+    /// state, so they must stay until the new chunk has been started.
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
         for chunk in self.log.full_chunks() {
@@ -261,12 +261,12 @@ pub(crate) async fn recover_node_state<S: Storage>(
     Ok(RecoveredNode { state, has_corruption, state_generation: Some(scanned[since].generation) })
 }
 
-/// Restores the control state that nodes have lost from the other nodes in the shard.
+/// If a node has lost its control state, restores that state from the other nodes in the shard.
 ///
-/// Only log corruption causes such a loss, and the node does not vote until it has been repaired. But it would still
-/// acknowledge and reject requests based on its recovered epochs, so they must not be older than those it had promised.
-/// Anything that a quorum promised is known to enough of the other nodes, and nothing depends on a promise that no
-/// quorum made.
+/// Only log corruption causes such a loss, and the node does not vote until it has been repaired. But the node still
+/// accepts and rejects requests by their epochs. Its restored epochs must therefore be at least those that it had
+/// promised to enforce. If a quorum promised an epoch, enough of the other nodes know it. If no quorum did, nothing
+/// depends on the promise.
 fn restore_lost_control_state(recovered: &mut [RecoveredNode], identity: &ShardIdentity) {
     if !recovered.iter().any(|memory| memory.has_corruption) {
         return;

@@ -323,15 +323,16 @@ impl<S: Storage> Shard<S> {
         Err(StoreError::Lost("no node has an undamaged image").into())
     }
 
-    /// Whether the page store of the node in `slot` contains every record that the store of `other` does. Stores commit
-    /// the same images, unless one ran out of space or a crash came between their commits. A repair must not take an
-    /// image from a store that is behind, because the records that the image lacks may no longer be in the log.
+    /// Whether the page store of the node in `slot` contains every record that the store of `other` does. Normally all
+    /// stores commit the same images. One can fall behind after a full disk, or a crash between their commits. A repair
+    /// must not take an image from such a store, because the records that the image lacks may no longer be in the log.
     fn is_store_as_recent_as(&self, slot: usize, other: usize) -> bool {
         let is_as_new = |pg: &PgId| self.store_applied_lsn(slot, *pg) >= self.store_applied_lsn(other, *pg);
         self.nodes_sharing_store(other).all(|(_, node)| node.segment_by_group.borrow().keys().all(is_as_new))
     }
 
-    /// Returns the applied LSN that each segment of the node in `slot` has in the store of the node in `from`.
+    /// Returns each segment of the node in `slot`, with the LSN up to which another node's page store contains the
+    /// records of the segment's protection group. `from` is that other node's index in the shard.
     fn applied_lsns_in_store(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
         self.nodes[slot]
             .segment_by_group
@@ -341,8 +342,8 @@ impl<S: Storage> Shard<S> {
             .collect()
     }
 
-    /// Returns the LSN up to which a node's store contains a protection group's records, through any of the segments
-    /// that share it.
+    /// Returns the LSN up to which a node's page store contains a protection group's records. If several nodes share
+    /// the store, this is the highest applied LSN among their segments.
     pub(super) fn store_applied_lsn(&self, slot: usize, pg: PgId) -> Lsn {
         self.nodes_sharing_store(slot).map(|(slot, _)| self.applied_lsn(slot, pg)).fold(Lsn::ZERO, Lsn::max)
     }

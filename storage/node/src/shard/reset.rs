@@ -1,8 +1,8 @@
-//! Resets a shard whose only page store is lost to an empty shard. The writer then replaces its segments, as after the
-//! loss of a disk.
+//! Resets a shard to empty after its only page store is lost. The writer then replaces the shard's segments, as after
+//! the loss of a disk.
 //!
-//! Until the reset the shard still accepts records, so it waits until every protection group has a write quorum without
-//! it.
+//! Until the reset, the shard still accepts records, and quorums may depend on it. The reset therefore waits until
+//! every protection group has a write quorum without this shard.
 
 use std::collections::BTreeSet;
 
@@ -27,9 +27,9 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Signals that a shard whose page store is unusable should be reset to empty, if the last gossip round shows that
-    /// every protection group has a write quorum without it. Otherwise requests the peers' statuses again. Called in
-    /// every gossip round.
+    /// Signals that this shard, whose page store is unusable, should be reset to empty. The signal is given only if the
+    /// last gossip round shows that every protection group has a write quorum without this shard. Otherwise this
+    /// requests the peers' statuses again. Called in every gossip round.
     pub(super) fn reset_if_safe(&self) {
         if !self.has_lost_all_pages() {
             return;

@@ -1,8 +1,8 @@
 //! Salvages a volume's pages from whatever segments remain, by reading the files of stopped nodes.
 //!
-//! It needs no quorum, so it cannot know what was acknowledged. It finds the last consistency point up to which these
-//! segments have every record. If the images are already past that point, they cannot be rolled back, and each
-//! protection group provides whatever it has.
+//! Salvage works without a quorum, so it cannot know what was acknowledged. It finds the last consistency point up to
+//! which the remaining segments have every record. Page images that are already past that point cannot be rolled back.
+//! In that case each protection group provides whatever it has.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -75,8 +75,8 @@ struct SalvageSegment<S: Storage> {
 struct SalvageGroup<S: Storage>(Vec<SalvageSegment<S>>);
 
 impl<S: Storage> SalvageGroup<S> {
-    /// Returns `base`, a segment with page images, followed by the segments whose logs continue from there. A tail
-    /// (log-only) segment may be ahead of the one with the images.
+    /// Returns `base`, a segment with page images, followed by the segments whose logs extend `base`'s log without a
+    /// gap. They are needed because a tail (log-only) segment may have newer records than `base`.
     fn continuing_segments<'a>(
         &'a self,
         base: &'a SalvageSegment<S>,
@@ -98,7 +98,8 @@ impl<S: Storage> SalvageGroup<S> {
         self.0.iter().filter_map(|base| self.reachable_lsn_from_base(base)).max()
     }
 
-    /// Returns the segments from whose images the highest reachable LSN can be reached.
+    /// Returns the segments whose page images are the best starting point: with the surviving logs applied, those
+    /// images reach the highest LSN.
     fn best_base_segments(&self) -> impl Iterator<Item = &SalvageSegment<S>> {
         let reach = self.reachable_lsn();
         self.0.iter().rev().filter(move |base| reach.is_some() && self.reachable_lsn_from_base(base) == reach)

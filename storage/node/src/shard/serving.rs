@@ -32,8 +32,8 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns a page's stored form and later log records, for the reader to assemble. Returns `None` if the page is
-    /// better materialised on this node. Also returns `None` on any error, which the caller then meets and handles when
-    /// it materialises the page.
+    /// better materialised on this node. Also returns `None` on any error. The caller then materialises the page, and
+    /// handles the error when it occurs again.
     async fn page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
         let (contained, store) = (self.applied_lsn(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
         if self.reads.cached_page(page, contained, upto).is_some() {

@@ -13,16 +13,17 @@ use crate::state::{NodeState, SegmentState, encode_state, put_history_item};
 
 /// The approximate size of one segment's state.
 const SEGMENT_STATE_BYTES: usize = 400;
-/// No checkpoint is written while the segment states that changed since the last one take less than the chunk size
-/// divided by this.
+/// Segment states that changed since the last checkpoint are repeated in each new log chunk. While they take less than
+/// the chunk size divided by this, no new checkpoint is written.
 const MIN_CHECKPOINT_DIVISOR: usize = 256;
-/// A checkpoint is always written when the segment states that changed since the last one take more than the chunk size
-/// divided by this.
+/// Segment states that changed since the last checkpoint are repeated in each new log chunk. Once they take more than
+/// the chunk size divided by this, a new checkpoint is always written.
 const FORCED_CHECKPOINT_DIVISOR: usize = 8;
 
 impl<S: Storage> Shard<S> {
-    /// Returns the encoded parts of every node's current state, for the start of a new log chunk. First writes a
-    /// checkpoint if repeating the changed states in each chunk has cost more than the checkpoint would.
+    /// Returns the encoded parts of every node's current state, for the start of a new log chunk. States that changed
+    /// since the last checkpoint are repeated in every chunk. If that has cost more than a new checkpoint would, writes
+    /// the checkpoint first.
     pub(super) async fn encode_node_states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
         let (states, changed) = self.encode_changed_states();
         let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
@@ -47,8 +48,9 @@ impl<S: Storage> Shard<S> {
         Ok(self.encode_changed_states().0)
     }
 
-    /// Records which truncation histories a new log chunk starts with. Pending control writes may refer to any history
-    /// of the previous chunk, so those are added to `states`.
+    /// Notes which truncation histories (LSN ranges truncated by recoveries) a new log chunk starts with. If writes of
+    /// control state are pending, also adds the previous chunk's histories to `states`, because those writes may refer
+    /// to any of them.
     pub(super) fn carry_over_histories(&self, states: &mut [Vec<Vec<u8>>]) {
         for (node, parts) in self.nodes.iter().zip(states) {
             let (mut earlier, mut known) = (node.logged_histories.take(), node.logged_histories.borrow_mut());

@@ -100,8 +100,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the LSN up to which a tail (log-only) segment should drop its old records now, if any. Dropping them
-    /// costs flushes, so it waits until a chunk is full or the segment cannot proceed without it.
+    /// Returns the LSN up to which a tail (log-only) segment should drop its old records now, if any. Dropping records
+    /// costs flushes, so it is put off until a chunk is full or the segment cannot proceed otherwise.
     fn trim_target_lsn(&self, core: &SegmentCore) -> Option<Lsn> {
         let (upto, pg) = (core.trimmable_lsn()?, core.control_state().address.pg);
         let contained = self.applied_lsn(0, pg);

@@ -48,8 +48,8 @@ impl WriteState {
         self.is_waiting_for_space.get()
     }
 
-    /// Returns the generation of the oldest log chunk that may hold the start of a batch whose end has not been written
-    /// yet.
+    /// A batch of records may be only partly written, with the rest waiting for log space. If so, returns the
+    /// generation of the oldest log chunk that may hold the written part.
     pub(super) fn partial_batch_generation(&self) -> Option<LogGeneration> {
         self.partial_batch_generation.get()
     }
@@ -153,8 +153,8 @@ impl<S: Storage> Shard<S> {
         changes.senders.shrink_to(MAX_REUSED_VEC_CAPACITY);
     }
 
-    /// Handles an append message. `woken` is the protection group that was last reported to `CatchUp` as changed. It
-    /// avoids repeating the report when the same batch arrives for several nodes in a row.
+    /// Handles an append message. `woken` is the protection group that was last reported as changed to the `CatchUp`
+    /// state machine. When the same batch arrives for several nodes in a row, `woken` prevents a repeated report.
     #[inline]
     fn handle_append(&self, from: SenderId, append: Append, woken: &mut Option<PgId>) {
         let Some((slot, mut core)) = self.segment_mut(append.to.segment) else {
@@ -453,8 +453,8 @@ impl<S: Storage> Shard<S> {
         completed.shrink_to(MAX_REUSED_VEC_CAPACITY);
     }
 
-    /// Starts a new log chunk, and returns whether there is space now. The reserved chunks are used only for urgent
-    /// writes, or when a writer has requested them.
+    /// Starts a new log chunk, and returns whether there is space now. The log keeps a few chunks in reserve. They are
+    /// used only if `is_urgent` is set, or a writer has asked to use them.
     async fn try_start_next_chunk(&self, is_urgent: bool) -> Result<bool, ShardError> {
         self.background_signal.set();
         let is_urgent =

@@ -350,8 +350,9 @@ fn a_reused_chunk_exposes_no_old_records() {
     assert!(lsns.contains(&601) && lsns.contains(&600) && !lsns.contains(&1), "{lsns:?}");
 }
 
-/// Regression test for a crash while a chunk's index is written over the index from the file's previous use. Sectors of
-/// both were accepted as valid, so records that the old sectors did not list could no longer be found.
+/// Regression test. A crash occurred while a chunk's index was being written over the index from the file's previous
+/// use. Sectors of both indexes were accepted as valid. Records that the old sectors did not list could then no longer
+/// be found.
 #[test]
 fn a_torn_index_is_not_mixed_with_an_earlier_generations_index() {
     for seed in 0..60 {

@@ -39,9 +39,9 @@ fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
     }
 }
 
-/// Regression test for a crash between the commits of two page stores. The first store had the newer images, so none
-/// were written when the chunk was coalesced again. The other store was marked as containing them too, and the records
-/// were dropped.
+/// Regression test for a crash between the commits of two page stores. When the chunk was coalesced again, no images
+/// were written, because the first store already had them. The second store was wrongly marked as having them too, and
+/// the records were dropped.
 #[test]
 fn a_store_that_missed_a_commit_gets_the_images() {
     check_after_restart(harness_with_missed_commit());
@@ -91,8 +91,8 @@ fn check_after_restart(mut nodes: ShardHarness) -> ShardHarness {
     nodes
 }
 
-/// The log is full, one node lacks the oldest chunk's records, and the VDL update that would free that chunk is queued
-/// behind records. Writes that are waiting for space must not block those that free it.
+/// The log is full, and one node lacks the oldest chunk's records. A VDL update would allow that chunk to be freed, but
+/// is queued behind records. Writes that are waiting for space must not block those that free it.
 #[test]
 fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
     let mut nodes = ShardHarness::new(6);
@@ -122,8 +122,9 @@ fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
     }
 }
 
-/// The log is full, and the VDL and read floor that would free it arrive only with records, for which there is no
-/// space. A writer that has records to send does not send those positions separately.
+/// The log is full, and can be freed only with a newer VDL and read floor. The writer has records to send, so it sends
+/// these positions only together with the records. The node must persist the positions although it has no space for the
+/// records.
 #[test]
 fn a_full_log_persists_the_positions_of_records_that_do_not_fit() {
     let mut nodes = ShardHarness::new(6);
@@ -140,8 +141,9 @@ fn a_full_log_persists_the_positions_of_records_that_do_not_fit() {
     assert_eq!(nodes.scl(0), nodes.last_lsn);
 }
 
-/// Regression test. The log is full of records that a write quorum has, no writer is left to report that, and a
-/// recovery has more records to copy. Nothing could be coalesced, so the copies waited for space forever.
+/// Regression test. The log was full of records that a write quorum had, but no writer was left to report them as
+/// durable. Nothing could therefore be coalesced. A recovery had more records to copy to the node, and they waited for
+/// space forever.
 #[test]
 fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
     let mut nodes = ShardHarness::new(6);
@@ -162,8 +164,8 @@ fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
     assert_eq!(nodes.scl(0), nodes.last_lsn);
 }
 
-/// The oldest chunk holds records that arrived after a gap, and the records that fill the gap take up the rest of the
-/// log. The next gap record, which is waiting for space, must not keep the oldest chunk from being recycled.
+/// The oldest chunk holds records that arrived after a gap. Records that fill part of the gap take up the rest of the
+/// log, and the next one is waiting for space. That waiting record must not keep the oldest chunk from being recycled.
 #[test]
 fn a_gap_longer_than_the_log_is_filled() {
     let mut nodes = ShardHarness::new(6);
@@ -177,8 +179,8 @@ fn a_gap_longer_than_the_log_is_filled() {
     (0..3).for_each(|page| nodes.check_page(0, page));
 }
 
-/// When only the start of a batch fits in the log, its chunk must be kept, because the whole batch is acknowledged once
-/// its end is written.
+/// Only the start of a batch fits in the log. The chunk that holds the start must be kept, because the whole batch is
+/// acknowledged once its end is written.
 #[test]
 fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
     let mut nodes = ShardHarness::new(6);
@@ -189,8 +191,8 @@ fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
     assert_eq!((counters.chunks_in_use >= 4, counters.chunks_recycled, nodes.scl(0).get()), (true, 0, 1));
 }
 
-/// Peers that have no space for the pages restart their transfers repeatedly. The LSN pinned by their first attempt
-/// must not block coalescing, and with it the space that a DROP frees.
+/// Peers that have no space for the pages restart their page transfers repeatedly. Each attempt keeps coalescing from
+/// passing its LSN. A restart must release the previous attempt's LSN, or a DROP could never free space.
 #[test]
 fn a_restarted_transfer_releases_its_old_pin() {
     let mut nodes = ShardHarness::new(12);
@@ -207,8 +209,8 @@ fn a_restarted_transfer_releases_its_old_pin() {
     (0..3).for_each(|page| nodes.check_page(0, page));
 }
 
-/// A long bulk load keeps the log full. Page transfers to peers would never finish if a full log alone made them
-/// restart.
+/// A long bulk load keeps the log full. A full log alone must not abort page transfers to peers, or they would never
+/// finish.
 #[test]
 fn a_full_log_aborts_a_transfer_only_if_that_frees_space() {
     let mut nodes = ShardHarness::new(12);

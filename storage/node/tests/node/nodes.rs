@@ -48,7 +48,7 @@ impl Outbound for CollectingOutbound {
     }
 }
 
-/// A test harness with six nodes in one shard, which plays the role of their writer.
+/// A test harness with six nodes in one shard. The harness acts as their writer.
 pub struct ShardHarness {
     pub storage: CrashSimStorage,
     options: ShardOptions,
@@ -244,8 +244,8 @@ impl ShardHarness {
         self.run_until_idle();
     }
 
-    /// Appends one record to these nodes that adds `bytes` bytes to a page. Without `has_floor` no read floor is sent,
-    /// so the nodes cannot coalesce.
+    /// Appends one record to the given nodes. The record adds `bytes` bytes to a page. If `has_floor` is false, no read
+    /// floor is sent, so the nodes cannot coalesce.
     pub fn append_record(&mut self, page: u64, bytes: usize, nodes: &[usize], has_floor: bool) {
         self.add_record(page, &vec![b'a' + (self.last_lsn.get() % 26) as u8; bytes]);
         self.append(nodes, has_floor, self.records.last().cloned());

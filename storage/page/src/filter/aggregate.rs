@@ -9,7 +9,8 @@ use super::compare::{decode_decimal, decode_signed};
 use super::{LENGTH_PREFIXED, RowFilter, Verdict};
 use crate::{PAGE_BYTES, Page, SLOT_BYTES};
 
-/// Marks a response as aggregated. It appears where the first slot number would be.
+/// The two bytes that mark a filtered page in a response as holding aggregates rather than rows. They take the place of
+/// the first row's slot number.
 pub(super) const AGGREGATED_MARKER: [u8; 2] = [0xff; 2];
 /// The maximum number of fields that a filter program can sum up.
 pub const MAX_SUMMED_FIELDS: usize = 64;
@@ -43,8 +44,8 @@ impl FieldRole {
 /// Specifies which pages are aggregated, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageAggregation {
-    /// The flag bits that allow a page to be aggregated. The first byte of the page's special area must have one of
-    /// them, which indicates that its row headers can be ignored.
+    /// The flag bits that allow a page to be aggregated. One of them must be set in the first byte of the page's
+    /// special area. Such a flag indicates that the page's row headers can be ignored.
     pub page_flag_mask: u8,
     /// The role of each field. Fields beyond the end have [`FieldRole::AnyValue`].
     pub roles: Vec<FieldRole>,

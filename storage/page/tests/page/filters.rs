@@ -10,8 +10,8 @@ use crate::seeded::SeededRng;
 
 const PAGE_KIND: PageKind = PageKind::new(7);
 
-/// A filter that keeps rows whose first field is below five, and omits their second field. Each tag equals its field's
-/// length.
+/// A filter that keeps rows whose first field is below five, and omits their second field. In these test rows, a
+/// field's tag (type byte) equals the length of its value.
 fn below_five_filter(pass_target: u8) -> Option<RowFilter> {
     let value_lengths = std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED });
     let test = FieldTest {
@@ -73,8 +73,8 @@ fn damaged_programs_and_responses_never_panic() {
     }
 }
 
-/// Aggregates rows of one field, and returns each group's synthetic values. A number that is not totalled appears as
-/// its tag.
+/// Aggregates rows that have a single field. For each group, returns made-up values with the group's minimum, maximum
+/// and sum. A number that the filter does not sum is represented by its tag (type byte).
 fn aggregate_rows(role: FieldRole, flags: u8, fields: &[&[u8]]) -> Option<Vec<Vec<i64>>> {
     let layout = RowLayout {
         kind: PAGE_KIND,

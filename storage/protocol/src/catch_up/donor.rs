@@ -174,7 +174,8 @@ impl OutgoingTransfer {
     }
 
     /// Whether to respond to a page request. Repeats of a request are served with increasing backoff. A request for the
-    /// first pages is always served, because the receiver may have ignored them when they arrived.
+    /// first pages of a transfer is always served, because the receiver may have ignored those pages when they were
+    /// sent earlier.
     fn should_serve(&mut self, to: SenderId, first_page: PageId) -> bool {
         if self.last_sent.take_if(|sent| *sent != (to, first_page)).is_some() {
             self.resend_backoff.on_response();

@@ -32,7 +32,8 @@ pub(super) struct Gossip {
     active_until_ms: BTreeMap<PgId, u64>,
     /// The first idle group to check its peers for missed records in the next probe.
     next_probed_group: PgId,
-    /// Each segment's SCL when it was last due to check its peers for missed records.
+    /// Each segment's SCL at the time of its last scheduled probe. A probe asks a peer whether it has records that the
+    /// segment missed.
     probed_scls: BTreeMap<SegmentId, Lsn>,
     requests: BTreeMap<SegmentId, RecordRequest>,
 }
@@ -202,8 +203,8 @@ pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> 
     connected.get(index as usize).copied()
 }
 
-/// Sends a tail segment's periodic requests. It queries the full segments' positions, and requests all pages if it must
-/// temporarily replace a full segment.
+/// Sends the periodic requests of a tail segment (one that stores only records). The segment asks the full segments for
+/// their log positions. If it must temporarily replace a full segment, it also requests all pages.
 fn send_tail_requests(
     now_ms: u64,
     core: &mut SegmentCore,

@@ -43,8 +43,8 @@ pub(crate) struct ReceivingSegment {
 /// The action that a segment takes on a message with pages.
 pub(crate) enum PagesAction {
     Ignore,
-    /// Send an acknowledgement. The segment already has the records that the pages cover, but the sender may not know
-    /// that.
+    /// Send an acknowledgement to the peer that offered pages. This segment already has every record that those pages
+    /// reflect, but the peer may not know that.
     Acknowledge,
     /// Record that this tail segment cannot continue, because its peers no longer have the records that it lacks.
     MarkTailStuck,
@@ -206,8 +206,9 @@ impl TransferReceiver {
         true
     }
 
-    /// Whether to accept a peer's offer to send pages. It must advance the segment, and must not replace a better
-    /// transfer.
+    /// Whether to accept a peer's offer to send pages. The offered pages must bring this segment further than it is
+    /// now. If a transfer is in progress, the offer must be for a later LSN, or that transfer's donors must all be
+    /// unresponsive.
     fn should_accept_offer(&self, own: &ReceivingSegment, offer: &Images) -> bool {
         let is_better = self.transfer.as_ref().is_none_or(|transfer| {
             let is_later =
@@ -241,7 +242,8 @@ impl TransferReceiver {
         due.iter().filter(may_ask).filter_map(request).collect()
     }
 
-    /// Returns requests that invite other segments to join a transfer from a peer. They are returned once per transfer.
+    /// Returns requests that invite other segments to supply some of the pages that this segment is receiving from a
+    /// peer. The requests are returned only once per transfer.
     pub(crate) fn take_invitations(
         &mut self,
         own: &ReceivingSegment,
@@ -285,10 +287,10 @@ impl TransferReceiver {
         true
     }
 
-    /// Starts the commit after the last pages have arrived.
+    /// Starts committing a page transfer after its last pages have arrived.
     ///
     /// # Panics
-    /// Panics if the commit would leave a page older than the position that the segment then reports.
+    /// Panics if some page would still lack records up to the LSN that the segment reports after the commit.
     pub(crate) fn begin_commit(
         &mut self,
         own: &ReceivingSegment,
@@ -333,8 +335,8 @@ impl TransferReceiver {
         self.transfer.take_if(|transfer| transfer.expects_more_pages() && transfer.target.pg_tail <= upto);
     }
 
-    /// Handles a decrease of the LSN up to which the segment's page images are valid. If the transfer omits pages that
-    /// changed after that LSN, it could not be complete, so it ends.
+    /// Handles a decrease of the LSN up to which the segment's page images are valid. A transfer in progress may be
+    /// omitting pages that changed after the new LSN. Such a transfer would leave those pages outdated, so it is ended.
     pub(crate) fn on_coalesced_lsn_lowered(&mut self, coalesced: Lsn) {
         self.transfer.take_if(|transfer| transfer.expects_more_pages() && transfer.changed_after > coalesced);
     }

@@ -8,16 +8,17 @@ use crate::ids::{SegmentId, SenderId};
 
 /// How many consecutive page requests to the only donor segment may time out before another donor is sought.
 const MAX_SOLE_DONOR_TIMEOUTS: u32 = 4;
-/// How many consecutive page requests may time out when a transfer has several donor segments. It is low because the
-/// other donors retain the page versions only while they get requests.
+/// How many consecutive page requests to one donor segment may time out when a transfer has several donors. The limit
+/// is low because the other donors must not be left idle: a donor retains the needed page versions only while it gets
+/// requests.
 const MAX_MULTI_DONOR_TIMEOUTS: u32 = 1;
 const MAX_LIMIT_DOUBLINGS: u32 = 16;
 /// The minimum number of pages in each half when a donor's page range is split. For a small segment it is a sixteenth
 /// of the segment instead.
 const MIN_RANGE_PAGES: u64 = 256;
 
-/// The number of page requests to a donor segment that may time out. The limit persists across transfers, and doubles
-/// whenever a donor responds after exceeding it (README, rule 30).
+/// The number of page requests to a donor segment that may time out before the donor is given up. The limit persists
+/// across transfers. It doubles whenever a donor responds after exceeding it (`storage/protocol/README.md`, rule 30).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RetryLimit {
     doublings: u32,

@@ -163,8 +163,8 @@ impl MembershipCore {
         self.store_jobs.push_back(StoreJob::Publish(pg, membership, PublishStage::Read));
     }
 
-    /// Starts writing a change's next membership to the metadata store, unless that is in progress. A spare node is
-    /// activated once it has created its segment.
+    /// Starts writing a change's next membership to the metadata store, unless that write is in progress. If a new
+    /// segment of the change was created on a spare node, this also requests that the node be marked active.
     pub(super) fn publish_once(&mut self, pg: PgId, change: &Change, next: Arc<Membership>) {
         for (_, Member { node, zone, .. }) in
             change.replacements.iter().filter(|_| change.step == ChangeStep::Creating)
@@ -208,8 +208,9 @@ impl MembershipCore {
         Some(first)
     }
 
-    /// Requests from the metadata store the segment IDs that this tick lacked. Unused IDs are discarded, because IDs
-    /// must be used in order: a node treats the higher of two IDs as the later segment.
+    /// Asks the metadata store for the segment IDs that this tick needed but did not have. Leftover IDs from earlier
+    /// requests are discarded. IDs must be used in order, because a node treats the higher of two IDs as the later
+    /// segment.
     pub(super) fn request_segment_ids(&mut self, groups: &[Arc<Membership>]) {
         self.segment_ids = 0..0;
         let count = core::mem::take(&mut self.segment_ids_needed);

@@ -150,8 +150,8 @@ impl MembershipCore {
         }
     }
 
-    /// Deactivates a node that is still unreachable and has no segments left, so that it gets no new groups and returns
-    /// as a spare. Also deactivates a spare that turned out not to be needed.
+    /// Deactivates each node that is still unreachable and has no segments left. Such a node gets no new groups, and is
+    /// a spare if it comes back. Also deactivates a spare that was activated but turned out not to be needed.
     pub(super) fn deactivate_unneeded_nodes(&mut self, loads: &NodeLoads, per_zone: usize) {
         let Some(NodePool { active_nodes, .. }) = &self.node_pool else { return };
         let is_dispensable = |(node, zone): &(&NodeId, &Zone)| {

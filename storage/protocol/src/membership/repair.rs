@@ -11,8 +11,8 @@ use crate::history::TruncationHistory;
 use crate::recovery_decision::{GroupReports, voting_reports};
 use crate::volume_recovery::RecoveryCore;
 
-/// The divisor of `timeout_ms` that gives the grace period for slow segments. After it, a recovery repairs the group
-/// without them.
+/// A recovery waits for slow segments for `timeout_ms` divided by this value. After that grace period, it repairs their
+/// group without them.
 const GRACE_PERIOD_DIVISOR: u64 = 5;
 
 #[derive(Debug)]
@@ -80,8 +80,9 @@ impl MembershipCore {
     /// Assesses a group's health from its segments' reports to a recovery. Returns `None` if the recovery need not or
     /// may not repair the group.
     ///
-    /// Segments that are merely unresponsive do not justify a repair (README, rule 21). The responding ones may be those that
-    /// an earlier repair abandoned, and the metadata store may have lost that repair.
+    /// Segments that are merely unresponsive do not justify a repair (`storage/protocol/README.md`, rule 21). The
+    /// metadata store may have lost the record of an earlier repair. The segments that do respond could then be the
+    /// outdated ones that this earlier repair abandoned.
     fn assess_reports(&self, pg: PgId, group: &GroupReports) -> Option<GroupHealth> {
         let available_segments: Vec<_> =
             group.reports.iter().filter(|r| r.is_healthy()).map(|r| r.from.segment).collect();
@@ -106,8 +107,9 @@ impl MembershipCore {
         is_due.then_some(GroupHealth { available_segments, voting_segments, abandoned_segments, join_lsn })
     }
 
-    /// Starts a repair of a group in an open volume. The repair supersedes a segment replacement that has lost its
-    /// quorum, unless the replacement's membership is being written to the metadata store.
+    /// Starts a repair of a group in an open volume. If a segment replacement in that group has lost its quorum, the
+    /// repair supersedes it. The exception is a replacement whose membership is currently being written to the metadata
+    /// store.
     pub(super) fn begin_writer_repair(
         &mut self,
         writer: &mut WriterCore,
@@ -168,8 +170,8 @@ impl MembershipCore {
         Some(target)
     }
 
-    /// Chooses which members of the quorum pair `pair` to replace, and their new nodes. Returns `None` unless those
-    /// members still have a read quorum and would regain a write quorum.
+    /// Chooses which members of the read and write quorums in `pair` to replace, and a new node for each. Returns
+    /// `None` if the surviving members lack a read quorum, or if the replacements would not restore a write quorum.
     fn plan_repair(
         &self,
         pg: PgId,

@@ -12,8 +12,9 @@ use crate::stored_page::{PageImages, StoredPage};
 use redoubt_page::PageId;
 
 impl SegmentCore {
-    /// Offers a peer all pages with records above `above`, when the log no longer has the records that it requested.
-    /// `epochs` are those under which its request was accepted (README, rule 7).
+    /// Offers a peer all pages that changed after the LSN `above`. This is used when the log no longer has the records
+    /// that the peer requested. `epochs` are the epochs under which the peer's request was accepted
+    /// (`storage/protocol/README.md`, rule 7).
     pub fn offer_images(&mut self, to: SenderId, peer: Address, epochs: Epochs, above: Lsn) {
         self.offer_transfer(to, peer.segment, epochs, FillSource::Peer, above);
     }
@@ -136,8 +137,8 @@ impl SegmentCore {
         }
     }
 
-    /// Returns requests that invite the other full segments to join a transfer from a peer. They are returned once per
-    /// transfer.
+    /// Returns requests that invite the other full segments to supply some of the pages that this segment is receiving
+    /// from a peer. The requests are returned only once per transfer.
     pub(crate) fn image_invitations(&mut self) -> Vec<ImageRequest> {
         if !self.is_receiving_pages() {
             return Vec::new();

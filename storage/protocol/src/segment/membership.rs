@@ -39,10 +39,12 @@ impl SegmentCore {
         })
     }
 
-    /// Marks a replacement segment as joined once it has everything that was durable when it was added (README, rule 8).
+    /// Marks a replacement segment as joined once it has everything that was durable when it was added
+    /// (`storage/protocol/README.md`, rule 8).
     ///
-    /// This is deferred during a recovery. More records may have become durable without the segment, and they are only
-    /// known to be on a write quorum of its membership once the recovery's truncation history arrives.
+    /// During a recovery, this waits until the recovery's truncation history arrives. More records may have become
+    /// durable without this segment. Only the arrival of the history shows that those records are on a write quorum of
+    /// the segment's membership.
     #[inline]
     pub(super) fn join_if_caught_up(&mut self) {
         if !self.newest_control.has_joined {

@@ -80,8 +80,8 @@ pub enum SegmentOutput {
         /// The persist request whose records are discarded.
         token: PersistToken,
     },
-    /// A new truncation history is in effect. Remove truncated records from every index, and drop page images above the
-    /// start of a truncated range and anything else materialised from such records.
+    /// A new truncation history is in effect. Remove the truncated records from every index. Drop the page images whose
+    /// LSN is above the start of a truncated range, and anything else that was built from truncated records.
     HistoryInstalled {
         /// The new history.
         history: Arc<TruncationHistory>,

@@ -34,8 +34,9 @@ impl SegmentCore {
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
-    /// Persists the received VDL and read floor without their records, unless that is in progress. Used when the log
-    /// has no space for records, because the new LSNs may allow some to be freed.
+    /// Persists the VDL and read floor received from the writer, without the records that came with them. Does nothing
+    /// if such a write is in progress. This is used when the log has no space for records, because the higher LSNs may
+    /// allow log space to be freed.
     pub fn persist_received_positions(&mut self) {
         let positions =
             LogPositions { volume_epoch: self.newest_control.volume_epoch, ..self.received_positions };

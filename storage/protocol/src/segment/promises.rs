@@ -30,10 +30,10 @@ impl SegmentCore {
 
     /// Replaces the segment's whole truncation history with another, which takes effect once it is durable.
     ///
-    /// The new history is nearly always newer. The exception is when the stored one was left by a recovery that never
-    /// completed, which shows in that some group's read quorum lacks it. The next recovery then overwrites it with the
-    /// older history that it starts from. Otherwise the valid records that it copies here would be rejected as
-    /// truncated.
+    /// The replacement is nearly always newer. The exception is a stored history left by a recovery that never
+    /// completed. The next recovery detects that case because some group's read quorum lacks the history. It then
+    /// overwrites that history with the older one that it starts from. Otherwise this segment would reject, as
+    /// truncated, the valid records that the recovery copies to it.
     pub(super) fn on_write_history(&mut self, from: SenderId, write: &WriteHistory) {
         if let Err(reason) = self.check_history_write(write) {
             return self.reject(from, write.request, reason);

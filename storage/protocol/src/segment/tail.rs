@@ -21,8 +21,9 @@ pub(super) struct TailState {
     is_log_only: bool,
     /// For each full segment, the LSN up to which it has reported having records that no recovery can truncate.
     full_segment_lsns: BTreeMap<SegmentId, Lsn>,
-    /// The durable record that this tail segment is waiting for all full segments to reach. It stays fixed until they
-    /// do, because the newest record would always be ahead of their responses.
+    /// The LSN of a durable record that this tail segment is waiting for all full segments to reach. The LSN stays
+    /// fixed until they do. If it followed the newest record, it would always be ahead of the positions that they
+    /// report.
     awaited_lsn: Lsn,
     /// The LSN up to which every full segment has all records, so that this tail segment may drop them.
     trimmable_lsn: Lsn,
@@ -31,8 +32,8 @@ pub(super) struct TailState {
     recovery_connection: Option<SenderId>,
 }
 
-/// A tail segment's LSNs at the time that it stalled, because it lacked either log space or records that its peers no
-/// longer have.
+/// A tail segment's LSNs at the time that it stalled. A tail segment stalls when its log is full, or when it lacks
+/// records that its peers no longer have.
 #[derive(Clone, Copy, Debug)]
 struct TailStall {
     coalesced_lsn: Lsn,
@@ -160,8 +161,8 @@ impl SegmentCore {
             .collect()
     }
 
-    /// Marks this tail segment as stalled. It is called when a peer offers pages, which means that the records that the
-    /// segment lacks no longer exist.
+    /// Marks this tail segment as stalled. This is called when a peer offers pages instead of records. Such an offer
+    /// means that the segment's missing records no longer exist.
     pub(super) fn mark_tail_stalled(&mut self, from: SenderId) {
         if !self.is_tail_stalled() {
             self.tail_state.stall = Some(TailStall {

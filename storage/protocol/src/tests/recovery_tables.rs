@@ -207,7 +207,8 @@ fn truncated_records_of_an_absent_segment_do_not_count() {
     assert_eq!((decision.vcl, decision.vdl, decision.group_tails), (lsn(51), lsn(5), vec![lsn(5), lsn(0)]));
 }
 
-/// A recovery starts from the truncation history whose epoch is the lowest among the groups' newest ones.
+/// Each group has a newest truncation history. Of those histories, a recovery starts from the one with the lowest
+/// epoch.
 #[test]
 fn the_history_of_an_incomplete_recovery_is_ignored() {
     let (opened, unopened) = (history(2, &[(0, 10, 2)]), history(3, &[(0, 10, 2), (12, 110, 3)]));

@@ -222,8 +222,8 @@ fn joining_segment_counts_after_catch_up(bug: InjectedBug) {
 }
 
 /// Scenario: segment G is about to replace F, and must catch up to the current PGCL. Before the change is installed, A,
-/// B, C and F accept another record. G catches up to the old PGCL from D and E, and so counts in the quorum when the
-/// next recovery reaches these three.
+/// B, C and F accept another record. G catches up to the old PGCL from D and E, and so counts in quorums. The next
+/// recovery reaches only D, E and G.
 fn record_written_during_replacement(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_B, NODE_C, NODE_D, NODE_E, NODE_F]);

@@ -55,9 +55,9 @@ impl RecentWrites {
         self.unadmitted_bytes >= BYTES_PER_ADMISSION
     }
 
-    /// Whether the session must request admission from the write throttle between two transactions. The threshold is
-    /// half as high there, because the session holds no locks. A transaction of less than half of
-    /// [`BYTES_PER_ADMISSION`] thus never waits.
+    /// Whether the session must request admission from the write throttle between two transactions. The threshold here
+    /// is half of [`BYTES_PER_ADMISSION`], because a session that holds no locks is cheap to delay. A transaction
+    /// smaller than that half thus never waits midway.
     #[inline]
     pub fn needs_admission_between_transactions(self) -> bool {
         self.unadmitted_bytes >= BYTES_PER_ADMISSION / 2

@@ -29,8 +29,8 @@ const BASE_DELAY_PERIOD_US: u64 = 2_000_000;
 const BASE_DELAY_SAMPLES: u32 = 4;
 const MAX_SAMPLING_US: u64 = 20_000;
 const INITIAL_BYTES_PER_S: u64 = 32 << 20;
-/// The smoothing of the write rate estimate. Each measurement moves the estimate by its difference from the estimate,
-/// divided by this.
+/// The smoothing factor of the write rate estimate. Each measurement adds `(measurement - estimate) /
+/// RATE_SMOOTHING_DIVISOR` to the estimate.
 const RATE_SMOOTHING_DIVISOR: u64 = 4;
 const US_PER_S: u64 = 1_000_000;
 

@@ -1,8 +1,8 @@
-//! Serving reads while a recovery lacks a write quorum (README, rule 28).
+//! Serving reads while a recovery lacks a write quorum (`storage/protocol/README.md`, rule 28).
 //!
-//! A read quorum is enough for the recovery decision. The recovery copies the records that it found to that entire
-//! quorum, so that any write quorum seen by a later recovery has them too, and installs the base history. It truncates
-//! nothing, and its writer sends nothing.
+//! A read quorum is enough to decide where the log ends. The recovery copies the records that it found to that entire
+//! quorum, so that any write quorum seen by a later recovery has them too. It also installs the truncation history of
+//! the earlier recoveries. It truncates nothing itself, and its writer sends nothing.
 
 use super::*;
 use crate::injected_bugs::InjectedBug;

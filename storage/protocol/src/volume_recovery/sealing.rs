@@ -1,5 +1,5 @@
-//! Completion of the sealing phase. Until then a recovery truncates nothing, and can adopt another membership unless it
-//! is serving reads.
+//! Completion of a recovery's sealing phase, in which segments promise to reject older epochs. Before that phase ends,
+//! the recovery truncates nothing. It can also still switch to another membership, unless it is already serving reads.
 
 use super::*;
 use crate::injected_bugs::InjectedBug;

@@ -73,8 +73,8 @@ impl RecoveryCore {
         self.verification.as_mut()?.survey.as_mut().map(|(survey, _)| survey)
     }
 
-    /// Discards the layout survey after a membership change. It must be repeated, because the segments sealed so far
-    /// may not be those that an earlier writer uses.
+    /// Discards the layout survey (the query of which groups the nodes store) after a membership change. The survey
+    /// must be repeated, because an earlier writer may be using segments other than those sealed so far.
     pub(super) fn reset_survey(&mut self) {
         if let Some(check) = &mut self.verification {
             (check.survey, check.has_passed) = (None, false);

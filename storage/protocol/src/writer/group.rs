@@ -15,8 +15,8 @@ pub(super) struct Group {
     membership: Arc<Membership>,
     /// A membership that is being installed. Until it takes effect, writes must meet its quorum too.
     pending_membership: Option<Arc<Membership>>,
-    /// A membership that is about to be written to the metadata store. PGCL may only advance past its new segment's
-    /// join LSN with its write quorum.
+    /// A membership that is about to be written to the metadata store. Records above the join LSN of its new segment
+    /// count toward PGCL only if they also meet this membership's write quorum.
     expected_membership: Option<Arc<Membership>>,
     /// During a repair, the quorum of surviving segments that must store the pending membership for it to take effect.
     repair_quorum: Option<QuorumSet>,
@@ -401,8 +401,8 @@ impl Group {
         true
     }
 
-    /// Drops the batches that a write quorum has, unless a connected segment still needs them and they fit in
-    /// `max_bytes`.
+    /// Drops the batches that a write quorum has acknowledged. Those that a connected segment still needs are kept, up
+    /// to a total of `max_bytes`.
     #[inline]
     pub(super) fn drop_acked_batches(&mut self, max_bytes: u64) {
         while self.acked_batch_count > 0 {

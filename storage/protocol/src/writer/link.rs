@@ -46,8 +46,8 @@ pub(super) struct SegmentLink {
     pub(super) must_send_positions: bool,
     /// The VDL and read floor that the segment should have, unless a message was lost.
     pub(super) sent_positions: Option<(Lsn, Lsn)>,
-    /// The VDL and read floor that the segment last reported. It is `None` while a joining segment still needs them in
-    /// order to count in quorums.
+    /// The VDL and read floor that the segment last reported. The value is `None` while the segment is joining its
+    /// group and cannot count in quorums without receiving those two LSNs.
     pub(super) confirmed_positions: Option<(Lsn, Lsn)>,
     /// Whether the segment must be queried for its VDL and read floor.
     pub(super) must_query_positions: bool,

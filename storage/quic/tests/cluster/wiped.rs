@@ -29,7 +29,8 @@ pub fn write(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -
     rounds.map(put).last().expect("some")
 }
 
-/// Writes long items until the `watched` node has recycled as many more chunks as its log holds.
+/// Writes long items until the `watched` node has wrapped around its log once more, that is, until it has recycled as
+/// many further chunks as the log holds.
 pub fn write_until_logs_wrap(model: &mut Model, volume: &Volume, nodes: &Nodes, watched: NodeId) {
     let recycled = || nodes.shard(watched).counters().chunks_recycled;
     let before = recycled();
@@ -152,8 +153,8 @@ fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
     model.check_all(&volume, last);
 }
 
-/// A node that receives page images must keep the changes that are only in its log, because its peers do not send pages
-/// that have not changed since it went down.
+/// A node that catches up from its peers' page images must keep the changes that exist only in its own log. The peers
+/// do not send pages that have not changed since the node went down.
 #[test]
 fn node_receiving_page_images_keeps_changes_held_only_in_its_log() {
     let mut nodes = Nodes::start_with_options(small_log_options());

@@ -14,8 +14,9 @@ const INITIAL_HOSTS: usize = NODE_COUNT as usize;
 const TIMEOUT_US: u64 = 15_000_000;
 
 impl World {
-    /// Randomly splits the six hosts into two sets: one zone plus one more host, and the remaining three. The first of
-    /// the remaining three is the host that has the full segments in the zone that keeps both its hosts.
+    /// Randomly splits the six hosts into two sets of three. The first set is both hosts of one zone, plus one host of
+    /// another zone. The second set is the rest. It begins with the two hosts of the third zone, and the first of those
+    /// stores the full segments.
     fn pick_zone_plus_one(&mut self) -> ([usize; 3], [usize; 3]) {
         let (zone, step) = (self.fault_rng.next_below(3), 1 + self.fault_rng.next_below(2));
         let (more, intact) = ((zone + step) % 3 + 3 * self.fault_rng.next_below(2), (zone + 2 * step) % 3);
@@ -256,7 +257,7 @@ impl World {
         self.run_for_duration(300_000);
     }
 
-    /// Whether no two active nodes of a zone differ by more than one segment.
+    /// Whether the segments are balanced: within each zone, the active nodes' segment counts differ by at most one.
     pub(crate) fn is_balanced(&self) -> bool {
         let members = || self.metadata.memberships.iter().flat_map(|membership| membership.members());
         let load = |node| members().filter(|member| member.node == node).count();

@@ -8,9 +8,10 @@ use redoubt_protocol::NodeId;
 /// The number of chunks in a log that is so large that no run recycles any.
 pub(super) const LARGE_LOG_CHUNKS: u64 = 100;
 
-/// How many LSNs a writer may allocate ahead when all nodes share one small log. It is low because that log must hold
-/// six copies of every record that is not durable yet. A real volume needs no such limit: its shard fetches only a
-/// little at a time, with all six copies of a batch together. The simulation instead sends to each segment separately.
+/// How many LSNs a writer may allocate beyond the durable ones when all nodes share one small log. The limit is low
+/// because that log must hold six copies of every record that is not durable yet. A real volume does not need such a
+/// low limit, because its shard takes only a few records at a time from the writer, with all six copies together. The
+/// simulation instead sends to each segment separately.
 const SHARED_LOG_ALLOCATION_LIMIT: u64 = 60;
 
 /// The cluster and workload parameters that a seed chooses, apart from its faults.

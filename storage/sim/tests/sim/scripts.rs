@@ -11,7 +11,8 @@ fn first_failure(script: Script, seeds: impl IntoIterator<Item = u64>) -> Option
     })
 }
 
-/// Higher seeds that once found a bug, in which logs filled up with records that no recovery had confirmed.
+/// Seeds beyond the usual range that once found a bug. In that bug, logs filled up with records that no recovery had
+/// confirmed.
 const REGRESSION_SEEDS: [u64; 5] = [62, 133, 200, 308, 355];
 
 /// Runs one seed of each script. `make test` runs this instead of the long seed ranges.

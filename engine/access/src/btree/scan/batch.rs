@@ -52,8 +52,9 @@ impl Batch {
             + self.spans.capacity() * size_of::<EntrySpan>()
     }
 
-    /// Adds the entries in `slots`. Single entries must be within `bounds`, but a posting list may cross them. If it
-    /// stops early, because the batch is full or at a long key, returns the first slot that was not added.
+    /// Adds the entries of the leaf items in `slots` to the batch. Items with one entry must be within `bounds`, but a
+    /// posting list may cross them. Stops early if the batch is full or an item has a long key, and then returns the
+    /// first slot that was not added.
     #[inline]
     pub(super) fn fill(
         &mut self,
@@ -105,7 +106,7 @@ impl Batch {
         self.extend_spans(spans, item.key, item.payload);
     }
 
-    /// Records `key` and `payload` for the entries that have no key yet, up to a total of `entries` entries.
+    /// Assigns `key` and `payload` to those of the batch's first `entries` entries that have no key yet.
     pub(super) fn extend_spans(&mut self, entries: usize, key: &[u8], payload: &[u8]) {
         if entries > self.spans.len() {
             let (start, key_end) = (self.bytes.len(), self.bytes.len() + key.len());

@@ -28,8 +28,8 @@ impl KeyRange {
         self.original_range.as_deref().unwrap_or(self)
     }
 
-    /// Returns the exclusive upper bound. If the range has none, returns the prefix of the entries that store the
-    /// digests and chunks of long keys, so that scans end before those.
+    /// Returns the range's exclusive upper bound. If it has none, returns the key prefix of the auxiliary entries,
+    /// which store the digests and chunks of long keys. Those entries sort last, so scans then end before them.
     #[inline]
     pub(crate) fn end(&self) -> &[u8] {
         self.high.as_deref().unwrap_or(AUXILIARY_KEY_PREFIX)

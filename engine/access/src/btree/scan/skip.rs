@@ -1,9 +1,9 @@
-//! Skip scans, for conditions on columns that follow a column without an equality condition.
+//! Skip scans, for conditions on an index column when an earlier column has no equality condition.
 //!
-//! From an entry that fails the conditions, the scan computes the nearest key that could pass. It moves there within
-//! the batch if possible, by reading the next leaf if only a small part of the batch was skipped, or else by searching
-//! from the root. So a column with many distinct values costs about as many pages as a plain scan, and a column with
-//! few costs up to two searches per value.
+//! When an entry fails the conditions, the scan computes the nearest key that could pass. It first looks for that key
+//! in its batch (the entries copied from the current leaf). Failing that, it reads the next leaf if it skipped only a
+//! small part of the batch, and otherwise searches from the root. So an earlier column with many distinct values costs
+//! about as many pages as a plain scan, and one with few costs up to two searches per value.
 
 use super::{BTreeScan, Continuation, KeyRange, ScanState, prefix_successor};
 use crate::btree::node::NO_SIBLING;

@@ -1,4 +1,5 @@
-//! Removes the nodes that no longer have rows, concurrently with insertions and searches. See rule 4 of the README.
+//! Removes the HNSW nodes that no longer have rows, concurrently with insertions and searches. See rule 4 in
+//! `nearest/README.md`.
 
 use super::graph::Graph;
 use super::{
@@ -14,7 +15,8 @@ use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Nodes are removed only if at least one in this many is unused, since removal has to read all links.
+/// Unused HNSW nodes are removed only if at least one node in this many is unused, because removal has to read all
+/// links of the graph.
 const MIN_UNUSED_NODES_DIVISOR: usize = 20;
 /// The memory needed per removed node, including its neighbours.
 const BYTES_PER_REMOVED_NODE: usize = 128;

@@ -1,8 +1,8 @@
 //! The columns of the joins in a finished query tree.
 //!
-//! A query tree has no references to joins. In place of a column merged by USING, it contains the column's value: one
-//! side, possibly cast to the common type, or the COALESCE of both. This module reconstructs those values, so that the
-//! deparser can recognize them.
+//! A query tree has no references to joins. A column merged by USING is replaced by its value. That value is the column
+//! of one side, possibly cast to the common type, or the COALESCE of both sides. This module reconstructs those values,
+//! so that the deparser can recognize them.
 
 use crate::expressions::ddl_expr::is_implicit_element_cast;
 use crate::query::{CallForm, ColumnType, Expr, FromItem, JoinKind, Query};
@@ -32,7 +32,7 @@ pub(crate) type JoinColumns = Vec<(Arc<str>, JoinValue)>;
 /// How strictly an expression must match the definition of a column merged by JOIN ... USING.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MatchStrictness {
-    /// The expression must be exactly what the analyzer produces for the column's name.
+    /// The expression must be exactly what the analyzer produces when a query names the merged column.
     Exact,
     /// The expression may lack a cast, and may read either side of an inner join. Trees stored by earlier releases
     /// contain such expressions.
@@ -88,7 +88,8 @@ impl JoinValue {
         }
     }
 
-    /// Whether `expr` matches this value. The expression is `levels` subquery levels below the join's query.
+    /// Whether `expr` computes this join column. `levels` is the number of subquery levels between the join's query and
+    /// `expr`.
     pub(crate) fn matches(&self, expr: &Expr, levels: usize, agreement: MatchStrictness) -> bool {
         let merged = match self {
             JoinValue::Column { rt, attno, .. } => {

@@ -1,13 +1,13 @@
-//! Keeps statements working that rely on how releases up to 0.5.0 treated the columns that USING merges.
+//! Supports statements that rely on how releases up to 0.5.0 treated the columns that JOIN ... USING merges.
 //!
 //! The legacy rules of those releases differed from PostgreSQL's in two ways:
 //!
-//! - A key of GROUP BY, ORDER BY or DISTINCT ON that named one side meant the output column that was a cast of that
-//!   side.
+//! - A key of GROUP BY, ORDER BY or DISTINCT ON could name one side's column, and so match an output column that was a
+//!   cast of it.
 //! - An inner join chose the side of a merged column by type alone, without the type's modifier.
 //!
-//! Every statement is analyzed by PostgreSQL's rules first. It is analyzed again by the legacy rules only if that fails
-//! and the two sets of rules made different choices for it.
+//! Every statement is analyzed by PostgreSQL's rules first. If that fails and the legacy rules would have made a
+//! different choice, the statement is analyzed again by the legacy rules.
 
 use crate::analyzer::Analyzer;
 use redoubt_error::{ErrorClass, PgError, PgResult};

@@ -105,8 +105,8 @@ impl Analyzer<'_> {
         )
     }
 
-    /// Analyzes a row path of JSON_TABLE. The path's direct columns come before those of its nested paths, regardless
-    /// of the written order.
+    /// Analyzes a row path of JSON_TABLE. The path's own columns come before the columns of its NESTED paths,
+    /// regardless of the written order.
     fn transform_json_row_path(
         &mut self,
         raw: &ast::JsonPathQuery,

@@ -1,5 +1,6 @@
-//! Hash tables for grouping keys. A single integer key has a custom table: DataFusion's stores keys outside the table,
-//! which costs a second CPU cache miss per row, and it looks up every row in a run of equal keys.
+//! Hash tables for grouping keys. A single integer key has a custom table, because DataFusion's table is slower in two
+//! ways. It stores keys outside the table, which costs a second CPU cache miss per row. It also repeats the lookup for
+//! consecutive rows with equal keys.
 
 use arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};

@@ -49,8 +49,9 @@ struct AggregationPass {
     row_spec: BucketSpec,
     /// The number of times the input has been partitioned.
     partition_depth: u64,
-    /// The key hash of each group in the table, recorded while there is memory for new groups. After that, a row is
-    /// aggregated in memory if its key has one of these hashes, even if it starts a new group.
+    /// The key hash of each group in the table, recorded while there is memory for new groups. Once memory is full,
+    /// rows with one of these hashes are still aggregated in memory. That includes a row with a new key whose hash
+    /// merely collides.
     group_hashes: Vec<u64>,
     memory: MemoryReservation,
 }
@@ -81,8 +82,8 @@ impl AggregationPass {
         })
     }
 
-    /// Returns the results of the groups that fit in memory, and buckets with the other groups' rows, each with its
-    /// level.
+    /// Aggregates an input. Returns the results of the groups that fit in memory, and spill buckets with the other
+    /// groups' rows. Each bucket comes with the number of times that its rows have been partitioned.
     async fn aggregate_input(mut self, mut input: BatchStream) -> Result<(BatchStream, Vec<(Bucket, u64)>)> {
         let mut others = Vec::new();
         while let Some(batch) = input.try_next().await? {

@@ -126,8 +126,8 @@ impl BucketJoinWorker {
     }
 
     /// Joins a pair of buckets that cannot be repartitioned. One side is read in chunks, and the other is scanned once
-    /// per chunk. For an outer, semi or anti join, the chunked side is the one whose rows are preserved, so that each
-    /// of its rows is compared with the whole other side at once.
+    /// per chunk. An outer, semi or anti join reads the side whose rows it preserves in chunks. Each of those rows then
+    /// meets the whole other side in a single scan.
     fn join_skewed_pair(&self, sides: [Bucket; 2], smaller: usize) -> Result<BatchStream> {
         let join = &self.operator.node;
         let side = match as_join(join).join_type() {

@@ -78,7 +78,8 @@ pub(crate) fn rebuild_row_type_indexes(tx: Transaction<'_>, relation: Oid) -> Pg
     Ok(())
 }
 
-/// Rebuilds the indexes that enforce a constraint on an enum's text form, after one of its labels was renamed.
+/// After an enum label was renamed, rebuilds the unique and exclusion indexes that depend on the text form of the
+/// enum's values.
 pub(crate) fn rebuild_enum_label_indexes(tx: Transaction<'_>, enum_type: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = || constraint_indexes_on_text_form(&scope, enum_type);

@@ -69,7 +69,8 @@ impl NotNullSpec {
             [column_number(table, &Ident { name: self.column.clone(), pos: 0 })? as usize - 1])
     }
 
-    /// Merges another declaration for the same column into this one. `conflict` describes the two in the error message.
+    /// Merges another NOT NULL declaration for the same column into this one. If they disagree on NO INHERIT,
+    /// `conflict` is the wording for the two declarations in the error message.
     fn merge(&mut self, other: NotNullSpec, conflict: &str) -> PgResult<()> {
         let message = match (&self.name, &other.name) {
             _ if self.no_inherit != other.no_inherit => {

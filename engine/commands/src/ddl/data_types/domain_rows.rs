@@ -80,8 +80,8 @@ pub(crate) fn check_rows_of_domain(
     Ok(())
 }
 
-/// Collects the columns of a type and of domains over it. `inside` means that the domain is nested in a composite or
-/// array type; such columns cannot be checked and cause an error.
+/// Collects the columns whose type is `type_oid` or a domain over it. `inside` means that `type_oid` contains the
+/// domain being checked within a composite or array type. Columns of such a type cannot be checked, and cause an error.
 fn collect_columns_of_type(
     scope: &StatementScope<'_>,
     type_oid: Oid,

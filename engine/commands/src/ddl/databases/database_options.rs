@@ -238,8 +238,8 @@ impl NewDatabaseOptions {
     }
 }
 
-/// Whether a new database uses the same linguistic collator as its template. If so, it keeps the template's sort order
-/// even if the template is empty.
+/// Whether a new database uses the same linguistic collator as its template. If so, the new database keeps the
+/// template's collation version, and thus its sort order, even if the template is empty.
 fn has_same_collator(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> {
     let collator = template.collation()?.collator;
     Ok(collator.is_some() && row.collation()?.collator == collator)

@@ -242,8 +242,8 @@ impl Installation<'_> {
     }
 }
 
-/// Prevents a schema from being replaced while a superuser's script looks it up by name. It updates the schema's
-/// catalog row, which blocks concurrent changes by its owner.
+/// Prevents a schema from being replaced while an extension script that runs as a superuser refers to it by name. This
+/// function updates the schema's catalog row, which blocks concurrent changes by the schema's owner.
 fn protect_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
     ddl.update_by_oid::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
     // In a search path, `$user` refers to a different schema.

@@ -1,5 +1,6 @@
-//! Older versions of built-in extensions, accepted because migration scripts name them. Each is an alias for the next
-//! version that is actually built, whose objects are backward compatible with it.
+//! Older versions of built-in extensions, which are accepted because users' migration scripts name them. Each is an
+//! alias for the next version that Redoubt implements. That version's objects are backward compatible with the older
+//! one.
 
 /// The oldest accepted version of each extension, which is the oldest that PostgreSQL can install. For
 /// `pg_stat_statements` it is the first with the current column names.

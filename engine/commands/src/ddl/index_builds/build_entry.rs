@@ -31,8 +31,9 @@ impl BuildEntry {
         Self::from_bytes(bytes, key.len(), tid, (live, has_null))
     }
 
-    /// Adds this entry to a sort. With `as_stored`, a long key is split into the several entries that a B-tree stores
-    /// for it. Only the one with the key's digest is then checked for duplicates.
+    /// Adds this entry to a sort. A B-tree stores a long key as several entries, one of which holds the key's digest.
+    /// With `as_stored`, a long key is added as those entries, and only the digest entry is later checked for
+    /// duplicates.
     pub(crate) fn add_to_sort(self, sort: &mut ExternalSort<BuildEntry>, as_stored: bool) -> PgResult<()> {
         let Some(long) = LongKey::new(self.key()).filter(|_| as_stored) else {
             return sort.push(self, &mut BuildEntry::try_compare);

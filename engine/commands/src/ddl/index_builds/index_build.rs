@@ -1,8 +1,8 @@
 //! Builds a new index from its table's rows.
 //!
-//! The caller's lock blocks writers. Every row that any snapshot may see gets an entry, which points to the root of its
-//! HOT chain and has the newest version's key. If an older version that may still be visible has a different key, the
-//! index is marked `indcheckxmin`, and transactions with older snapshots do not use it.
+//! The caller's lock blocks writers. Every row that any snapshot may see gets an entry. The entry points to the root of
+//! the row's HOT chain, and has the key of the newest row version. An older version with a different key may still be
+//! visible. In that case the index is marked `indcheckxmin`, and transactions with older snapshots do not use it.
 
 use super::build_entry::BuildEntry;
 use super::index_gaps::insert_missing_entries;
@@ -130,8 +130,8 @@ fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode
     })
 }
 
-/// Computes the index's keys for `rows` and passes them to `with` in index order. If `fill` is given, equal keys are
-/// ordered by TID.
+/// Computes the index's keys for `rows` and passes them to the callback `with` in index order. If `fill` is given, as
+/// in an index build, equal keys are ordered by TID.
 ///
 /// # Errors
 /// Returns any error from the index's expressions or from `with`.

@@ -1,4 +1,5 @@
-//! Groups rows by key during an inverted index build, so that posting lists are sorted rather than single entries.
+//! Groups rows by key during an inverted index build. The build then sorts whole posting lists instead of single
+//! entries.
 
 use super::build_entry::BuildEntry;
 use redoubt_access::{Tid, WorkerCount, encode_gin_keys, split_gin_keys};

@@ -54,8 +54,8 @@ impl IndexKeyBuilder {
         })
     }
 
-    /// Under `redoubt.strict`, evaluates a predicate that references no column once, before the first row. If it is
-    /// true, it is not evaluated again.
+    /// Under `redoubt.strict`, handles a partial index's predicate that references no column: evaluates it once, before
+    /// the first row. If the result is true, the predicate is not evaluated again.
     pub(super) fn evaluate_constant_predicate(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if let Some(predicate) = &self.index.predicate
             && scope.tx.rejects_leniency(Leniency::FailingConstantPredicate)

@@ -181,8 +181,8 @@ impl SessionTableLock {
         Err(error)
     }
 
-    /// Drops the index. The transactions on this instance that used it have already ended. Those on reader instances
-    /// are waited for through the table lock.
+    /// Drops the index. On this instance, the transactions that used the index have already ended. Each reader instance
+    /// waits for its own such transactions, by locking the table before the drop becomes visible there.
     fn drop_index(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
         tx.txn().lock(self.tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;
         tx.lock_relation(&StatementScope::current(tx)?, index, LockMode::AccessExclusive)?;
@@ -199,8 +199,8 @@ impl Drop for SessionTableLock {
     }
 }
 
-/// Waits for all transactions that currently hold a lock on the table that conflicts with `mode`. It first waits for
-/// this session's commit to be durable, so later transactions see it.
+/// Waits for all transactions that currently hold a lock on the table that conflicts with `mode`. This function first
+/// waits for this session's last commit to be durable, so that later transactions see that commit.
 pub(crate) fn wait_for_lockers(tx: Transaction<'_>, table: Oid, mode: LockMode) -> PgResult<()> {
     let (engine, backend) = (&tx.session_info.shared.engine, &tx.session_info.backend);
     engine.pool().wait_durable(backend.dependency_lsn())?;
@@ -220,8 +220,8 @@ pub(crate) fn update_index_row(
     Ddl::new(scope.store(), &scope.search_path).change_index(index, change)
 }
 
-/// Swaps the storage of two indexes, and the flags that describe it. This is safe with concurrent writers, because they
-/// maintain both indexes, whichever storage they associate with each.
+/// Swaps the storage of two indexes, together with the flags that describe the storage. This is safe with concurrent
+/// writers, because a writer maintains both indexes, whether or not it has seen the swap.
 fn swap_storage(tx: Transaction<'_>, old: &Index, new: Oid) -> PgResult<()> {
     // Lock the indexes too, because ALTER INDEX locks only the index and not its table.
     for index in [old.oid, new] {

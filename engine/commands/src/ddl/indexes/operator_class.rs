@@ -1,7 +1,7 @@
 //! Operator classes and families.
 //!
-//! B-tree keys, sorting and grouping use a type's built-in order and equality, not a support function. Definitions that
-//! would need a different order there are rejected.
+//! B-tree keys, sorting and grouping use a type's built-in order and equality, not a support function. A definition is
+//! rejected if it would require any of the three to use a different order.
 
 mod members;
 

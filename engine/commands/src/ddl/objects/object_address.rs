@@ -103,7 +103,7 @@ pub fn object_address(
     }
 }
 
-/// Finds the mapping of the user in `names` for the server in `args`.
+/// Finds a user mapping. `names` gives the user, and `args` gives the server.
 fn resolve_user_mapping(
     scope: &StatementScope<'_>,
     names: &[&str],
@@ -122,7 +122,7 @@ fn resolve_user_mapping(
     require_found(class::USER_MAPPING, found.pop().map(|row| row.oid), &what)
 }
 
-/// Finds the default privileges of the user and optional schema in `names` for the object type in `args`.
+/// Finds a `pg_default_acl` entry. `names` gives the user and optionally a schema, and `args` gives the object type.
 fn resolve_default_acl(scope: &StatementScope<'_>, names: &[&str], args: &[&str]) -> PgResult<ObjectAddress> {
     let catalog = scope.catalog();
     let ([objects], user) = (expect_length(args, "argument")?, expect_min_length(names, 1)?[0]);
@@ -142,7 +142,8 @@ fn resolve_default_acl(scope: &StatementScope<'_>, names: &[&str], args: &[&str]
     require_found(class::DEFAULT_ACL, found.map(|row| row.oid), &format!("default ACL for user \"{user}\""))
 }
 
-/// Finds the entry for the relation or schema in `names` in the publication in `args`.
+/// Finds the catalog entry that adds a relation or schema to a publication. `names` gives the relation or schema, and
+/// `args` gives the publication.
 fn resolve_publication_member(
     scope: &StatementScope<'_>,
     kind: &str,

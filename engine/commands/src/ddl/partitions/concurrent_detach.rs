@@ -1,6 +1,6 @@
-//! DETACH PARTITION CONCURRENTLY. The first transaction marks the partition as pending detach, so later snapshots no
-//! longer see it in its parent. The second waits for transactions that may still use it as a partition, and then
-//! detaches it. FINALIZE runs only the second.
+//! DETACH PARTITION CONCURRENTLY, which runs as two transactions. The first marks the partition as pending detach, so
+//! later snapshots no longer see it in its parent. The second waits for transactions that may still use the table as a
+//! partition, and then detaches it. FINALIZE runs only the second transaction.
 
 use super::attach_partition::{check_is_partition, detach_locked_partition};
 use super::partition::load_partitions;

@@ -21,8 +21,8 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
 
-/// Gives a partition a child constraint for each foreign key of its parent, and for each that references its parent. If
-/// `check` is set, the partition's rows are verified.
+/// Creates a partition's child constraints: one for each foreign key of its parent table, and one for each foreign key
+/// that references its parent table. If `check` is set, the partition's rows are verified.
 pub(crate) fn inherit_foreign_keys(
     tx: Transaction<'_>,
     partition: Oid,
@@ -211,13 +211,15 @@ pub(crate) fn map_attnums(
     columns.unwrap_or_default().iter().map(column).collect()
 }
 
-/// Whether a partition's foreign key is on these columns and references the same table and columns as its parent's.
+/// Whether a partition's foreign key `own` is on `columns`, and references the same table and columns as the parent
+/// table's foreign key `key`.
 fn has_same_columns(own: &PgConstraint, key: &PgConstraint, columns: &[i16]) -> bool {
     own.conkey.as_deref() == Some(columns)
         && (own.confrelid, &own.confkey, &own.conpfeqop) == (key.confrelid, &key.confkey, &key.conpfeqop)
 }
 
-/// Whether a partition's foreign key with the same columns can be attached to its parent's.
+/// Whether a partition's foreign key `own` can become a child of the parent table's foreign key `key`. The two must
+/// already be known to have the same columns.
 fn is_attachable(own: &PgConstraint, key: &PgConstraint) -> bool {
     own.conparentid == 0
         && (own.convalidated || Behavior::ExtendedPartitioning.is_on())

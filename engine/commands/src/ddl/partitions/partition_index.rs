@@ -31,8 +31,8 @@ pub(crate) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Rela
     indexes.iter().try_for_each(|index| inherit_index(tx, partition, index, false))
 }
 
-/// Builds a newly created index. On a partitioned table, it creates a child index on each partition. Without
-/// `with_partitions` it does not, and the index stays invalid until child indexes are attached.
+/// Builds a newly created index. On a partitioned table, this creates a child index on each partition if
+/// `with_partitions` is set. If it is not set, the partitioned index stays invalid until child indexes are attached.
 pub(crate) fn fill_new_index(
     tx: Transaction<'_>,
     table: &Relation,

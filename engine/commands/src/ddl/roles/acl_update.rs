@@ -110,9 +110,9 @@ fn check_circularity(acl: &[AclItem], item: &AclItem, owner: Oid) -> PgResult<()
     ))
 }
 
-/// Chooses the role that is recorded as the grantor, and returns it with those of the requested privileges that it may
-/// grant. `roles` is the current role followed by the roles it is a member of. The grantor is the owner if
-/// `acts_as_owner` is set, and otherwise the first role that can grant the most.
+/// Chooses the role to record as the grantor. Returns that role, and the subset of the requested privileges that it may
+/// grant. `roles` is the current role followed by the roles it is a member of. If `acts_as_owner` is set, the grantor
+/// is the object's owner. Otherwise it is the first of `roles` that can grant the most privileges.
 pub(crate) fn select_best_grantor(
     acl: &Acl,
     owner: Oid,

@@ -94,9 +94,9 @@ pub(super) fn check_may_change_role(scope: &StatementScope<'_>, role: &PgAuthid,
     }
 }
 
-/// Checks that a role may be dropped, renamed or lose the [`RdsRole::SETTING`] that marks it as an RDS role.
-/// `rds_superuser` must remain while non-superusers own event triggers, because those triggers are kept from firing for
-/// superusers only while it exists.
+/// Checks that a role may be dropped, renamed or lose the [`RdsRole::MARKER_SETTING`] that marks it as an RDS role.
+/// `rds_superuser` must remain while non-superusers own event triggers. Without that role, those triggers would start
+/// to fire for superusers.
 pub(crate) fn check_may_remove_rds_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     let catalog = scope.catalog();
     if catalog.rds_role(RdsRole::Superuser)? != Some(role) {
@@ -126,8 +126,9 @@ pub(super) fn check_may_change_passwords(scope: &StatementScope<'_>) -> PgResult
     Err(permission_denied_error("must be a member of rds_password to alter passwords".into()))
 }
 
-/// Whether the current role is an administrator who may grant these privileges on the owner's behalf. This is needed
-/// because a superuser owns an extension's objects even if an administrator installed it.
+/// Whether the current role is an administrator (it has the privileges of `rds_superuser`) who may grant these
+/// privileges on behalf of the object's owner. This is needed because a superuser owns an extension's objects even if
+/// an administrator installed the extension.
 pub(super) fn may_grant_as_owner(
     scope: &StatementScope<'_>,
     object: ObjectAddress,

@@ -312,7 +312,7 @@ pub(crate) fn rename_role(scope: &StatementScope<'_>, name: &str, new_name: &str
     Ok(())
 }
 
-/// Whether the current role is an administrator or has CREATEROLE.
+/// Whether the current role has CREATEROLE, is a superuser, or has the privileges of `rds_superuser`.
 pub(crate) fn may_create_roles(scope: &StatementScope<'_>) -> PgResult<bool> {
     let row = scope.catalog().role_by_oid(scope.session_info().user_oid())?;
     Ok(row.is_some_and(|row| row.rolcreaterole) || scope.tx.is_rds_administrator()?)

@@ -1,6 +1,5 @@
 //! Role memberships tracked per grantor. Each grant is a row with its own options, and depends on its grantor's ADMIN
-//! option. Grants by the bootstrap superuser, which is recorded as the grantor for all superusers, have no such
-//! dependency.
+//! option. A grant by any superuser records the bootstrap superuser as its grantor, and has no such dependency.
 
 use super::membership::PG_DATABASE_OWNER_OID;
 use super::role::BOOTSTRAP_SUPERUSER;
@@ -104,7 +103,8 @@ pub(crate) fn revoke_membership(
     tx.txn().advance_command()
 }
 
-/// Grants a new role's non-superuser creator ADMIN on it, and the options listed in `createrole_self_grant`.
+/// After a non-superuser has created a role, grants the new role to its creator, with ADMIN and the options listed in
+/// `createrole_self_grant`.
 pub(crate) fn grant_to_creator(tx: Transaction<'_>, role: Oid) -> PgResult<()> {
     let user = tx.session_info.user_oid();
     let terms = |admin, inherit, set| RoleGrantOptions {
@@ -226,8 +226,8 @@ fn has_admin_option(grants: &[PgAuthMembers], member: Oid) -> bool {
     grants.iter().any(|row| row.member == member && row.admin_option)
 }
 
-/// Recursively removes the grants made by those of `roles` that no longer have the ADMIN option. Returns whether any
-/// were removed.
+/// Finds the members of `roles` that no longer have the ADMIN option, and recursively removes the grants that they
+/// made. Returns whether any grants were removed.
 fn remove_dependent_grants(grants: &mut Vec<PgAuthMembers>, roles: &[Oid]) -> bool {
     let (mut pending, count) = (roles.to_vec(), grants.len());
     while let Some(role) = pending.pop() {

@@ -186,8 +186,8 @@ fn add_properties(
     Ok(())
 }
 
-/// Checks that an operator is binary, or returns boolean, if one of its properties (such as a commutator or HASHES)
-/// requires that.
+/// Checks that an operator can have its declared properties. Properties such as a commutator or HASHES require that the
+/// operator is binary or returns boolean.
 fn check_properties(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()> {
     let refuse =
         |who: &str, what: &str| Err(invalid_function_definition(format!("only {who} operators can {what}")));

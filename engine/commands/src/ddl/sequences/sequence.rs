@@ -85,8 +85,8 @@ pub(crate) fn make_sequence(
     Ok((oid, owned_by))
 }
 
-/// Writes a sequence's data row into new storage. The row is frozen so that all snapshots see it, just as they all see
-/// later changes to it.
+/// Writes a sequence's data row into new storage. The row is frozen so that every snapshot sees it. Later changes to
+/// the row are likewise visible to every snapshot.
 fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) -> PgResult<()> {
     let tid = scope.open(oid)?.heap.insert_frozen(
         scope.tx.txn(),

@@ -110,8 +110,8 @@ pub(crate) fn apply_sequence_options(
     Ok(SequenceDefinition { parameters: of, row, owned_by: raw.owned_by.cloned() })
 }
 
-/// Sets a sequence's type. Returns whether its minimum and its maximum must be reset: in an existing sequence, limits
-/// that were the old type's minimum or maximum become the new type's.
+/// Sets a sequence's data type. Returns two flags: whether its minimum must be reset, and whether its maximum must be.
+/// In an existing sequence, a limit that equals the old type's limit is reset to the new type's limit.
 fn set_type(of: &mut PgSequence, type_oid: Oid, is_new: bool, for_identity: bool) -> PgResult<(bool, bool)> {
     let Some(bounds) = type_bounds(type_oid) else {
         return Err(invalid_parameter_error(if for_identity {

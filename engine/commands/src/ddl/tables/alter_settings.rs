@@ -218,7 +218,7 @@ fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> 
 }
 
 /// Implements SET LOGGED and SET UNLOGGED. A table's data is logged either way, because storage builds all pages from
-/// the log. Only the catalog entries change, which determine which tables may reference each other.
+/// the log. Only the persistence recorded in the catalogs changes. It determines which tables may reference each other.
 pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
     let word = if persistence == 'p' { "logged" } else { "unlogged" };

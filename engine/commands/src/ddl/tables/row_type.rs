@@ -39,8 +39,8 @@ pub(crate) fn check_row_type_not_indexed(scope: &StatementScope<'_>, table: &Rel
     Ok(())
 }
 
-/// Rejects a default for a new column if the table's row type is stored in other tables, because those values would not
-/// get it.
+/// Rejects a default for a new column if other tables store values of this table's row type. Those stored values would
+/// not get the default.
 pub(crate) fn check_default_with_stored_row_type(
     tx: Transaction<'_>,
     table: Oid,
@@ -71,8 +71,8 @@ fn row_type_in_use_error(table: &Relation, other: &Relation, at: usize) -> PgErr
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// Checks that a new column's domain allows NULL if the table's row type is stored in other tables, because those
-/// values get NULL for the column.
+/// Checks that a new column's domain allows NULL, if other tables store values of this table's row type. In those
+/// stored values, the new column is NULL.
 pub(crate) fn check_domain_with_stored_row_type(
     scope: &StatementScope<'_>,
     table: &Relation,

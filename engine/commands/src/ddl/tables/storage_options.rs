@@ -1,7 +1,8 @@
 //! Storage parameters (`WITH (...)`) of tables and indexes, and their allowed values (PostgreSQL's reloptions.c).
 //!
-//! A parameter is accepted only if it is honored, or if the engine can never act against it: rows are never frozen
-//! (transaction IDs have 64 bits), no statement runs in parallel workers, and no output plugin reads a user's table.
+//! A parameter is accepted only if it is honored, or if it controls something that the engine never does. The engine
+//! never freezes rows (transaction IDs have 64 bits) and never runs a statement in parallel workers. No output plugin
+//! reads a user's table.
 
 use redoubt_catalog::{BLOOM, BRIN, GIN, GIST, HASH, HNSW, IVFFLAT, SPGIST};
 use redoubt_error::{PgError, PgResult, code};

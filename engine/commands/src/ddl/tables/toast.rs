@@ -15,7 +15,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 
-/// The maximum row size above which a table gets a TOAST table, as in PostgreSQL.
+/// A table gets a TOAST table if its largest possible row exceeds this many bytes, as in PostgreSQL.
 const TOAST_THRESHOLD_BYTES: i64 = 2000;
 
 /// Creates a table's TOAST table if it needs one, keeps its persistence and access method in sync with the table's, and
@@ -49,7 +49,7 @@ pub(crate) fn sync_toast_table(
     ddl.create_toast_table(&table, toast_options(None, options, reset))
 }
 
-/// Whether a table has a TOAST table that a new table with its columns would not get.
+/// Whether a table has a TOAST table although its current columns do not need one.
 pub(crate) fn has_unneeded_toast_table(table: &Relation) -> bool {
     table.class.reltoastrelid != 0 && !table.is_built_in() && !needs_toast_table(table)
 }

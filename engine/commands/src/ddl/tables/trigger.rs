@@ -262,9 +262,9 @@ pub(crate) fn enable_triggers(
     }
 }
 
-/// Sets the enabled state of these triggers and their clones. All of a table's triggers are changed before its
-/// partitions are visited, because each change invalidates the table's cached definition and reloading it reads all its
-/// triggers.
+/// Sets the enabled state of these triggers and of their clones on partitions. All of a table's triggers are changed
+/// before its partitions are visited. This avoids repeated reloads: each change invalidates the table's cached
+/// definition, and a reload reads all of the table's triggers.
 fn set_enabled(
     tx: Transaction<'_>,
     table: Oid,

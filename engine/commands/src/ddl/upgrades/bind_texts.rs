@@ -25,7 +25,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 /// Converts the definitions that are stored as SQL text to analyzed trees, for this database's objects whose OID is at
-/// least `first`. A definition whose SQL no longer resolves is logged and left unchanged. Returns whether all were
+/// least `first_oid`. A definition whose SQL no longer resolves is logged and left unchanged. Returns whether all were
 /// converted.
 ///
 /// # Errors
@@ -106,8 +106,8 @@ impl Binder<'_> {
         self.bind_if_sql_with_path(LegacySearchPath::PgCatalogOnly, holder, table, sql, bind)
     }
 
-    /// Returns the schemas of the `=` operators that a definition depends on. SQL cannot qualify the operator in USING,
-    /// NULLIF, CASE and IS DISTINCT FROM.
+    /// Returns the schemas of the `=` operators that a definition depends on. The definition's SQL text may not show
+    /// them, because USING, NULLIF, CASE and IS DISTINCT FROM have no syntax for qualifying their operator.
     fn equality_schemas(&self, holder: ObjectAddress) -> PgResult<Vec<Oid>> {
         let mut schemas = Vec::new();
         for row in self.ddl.find_dependencies(holder)?.iter().filter(|row| row.refclassid == class::OPERATOR)

@@ -1,8 +1,8 @@
 //! Upgrades one database's catalogs during a major version upgrade.
 //!
-//! A stored tree refers to columns by number and to functions by OID. If it refers to something that changes, it is
-//! deparsed before the change and bound again afterwards, as a dump and restore would do. If its meaning then differs,
-//! it blocks the upgrade.
+//! Definitions such as views are stored as analyzed trees, which refer to columns by number and to functions by OID. A
+//! tree that refers to something that changes is deparsed before the change and analyzed again afterwards, as a dump
+//! and restore would do. If the definition's meaning then differs, the upgrade is blocked.
 
 mod results;
 

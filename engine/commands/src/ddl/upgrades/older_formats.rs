@@ -145,8 +145,8 @@ fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize
     Ok(found)
 }
 
-/// Returns the hash operator class that hashes as storage format 4 did, for `jsonb` or for all arrays, records or
-/// ranges. Creates it on first use.
+/// Returns a hash operator class that hashes `jsonb` as storage format 4 did. There is one such class for `jsonb`
+/// itself, and one each for arrays, records and ranges. Each is created on first use.
 fn format_4_hash_opclass(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
     let scope = StatementScope::current(tx)?;
     let schema = match scope.catalog().namespace_by_name(FORMAT_4_SCHEMA)? {

@@ -173,8 +173,8 @@ fn add_old_rows(heap: &Arc<Heap>, txn: &Txn, desc: &TupleDesc, sort: &mut Digest
     Ok(())
 }
 
-/// Matches equal rows, and adds unmatched old rows to `gone` and unmatched new rows to `added`. Returns the number of
-/// the first new row that has no NULLs and occurs twice.
+/// Pairs a materialized view's old rows with equal new rows. Adds unmatched old rows to `gone` and unmatched new rows
+/// to `added`. If a new row has no NULLs and occurs twice, returns the row number of the first such row.
 fn match_rows(
     old: &mut DigestSort,
     new: &mut DigestSort,

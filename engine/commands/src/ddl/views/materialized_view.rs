@@ -118,8 +118,8 @@ pub fn refresh_materialized_view(
 }
 
 /// Runs the query as the view's owner and replaces the view's rows with the result. The query may still read the old
-/// rows. The new rows are frozen, because the old ones are dropped with their storage and older snapshots must not see
-/// an empty view. Logical decoding sees the new rows only with `logs_rows`.
+/// rows. Those are dropped with their storage, so older snapshots would see an empty view. To prevent that, the new
+/// rows are frozen. Logical decoding sees the new rows only if `logs_rows` is set.
 fn replace_view_rows(
     tx: Transaction<'_>,
     view: Oid,

@@ -79,7 +79,8 @@ impl<'a> Arguments<'a> {
         self.get(name).ok_or_else(|| invalid_parameter_error(format!("argument \"{name}\" must not be null")))
     }
 
-    /// Whether all of the given related arguments are present. Warns if only one of a pair is.
+    /// Whether the call passes every argument named by `one` and `other`, which must be specified together. Warns if it
+    /// passes only one of the two.
     pub(super) fn has_related_arguments(&self, one: Option<&str>, other: Option<&str>) -> bool {
         let (there, missing): (Vec<&str>, _) =
             one.into_iter().chain(other).partition(|name| self.get(name).is_some());

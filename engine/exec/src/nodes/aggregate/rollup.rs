@@ -1,5 +1,5 @@
-//! Grouping sets over sorted rows, computed in phases. The sets of a phase are all prefixes of its key list, so one
-//! group per set is open at a time.
+//! Grouping sets over sorted rows, computed in phases, one per sort order. The sets of a phase are all prefixes of its
+//! key list, so each set aggregates only one group at a time.
 //!
 //! The first phase reads the input, and also fills the tables of the hashed sets, whose groups are returned last. Each
 //! phase passes its rows to the next phase's sort, so at most two sorts exist at a time.

@@ -68,8 +68,8 @@ impl ColumnRange {
         self.equal_values.iter().map(|point| &self.bytes[point.clone()])
     }
 
-    /// Whether the list of allowed values alone (or, without such a list, the two bounds) expresses all of the
-    /// conditions.
+    /// Whether the column's range enforces all of its conditions. Only the list of values that equality conditions
+    /// allow is considered or, if there is no such list, the two bounds.
     pub(super) fn is_exact(&self) -> bool {
         !self.is_lossy && (self.equal_values.is_empty() || !self.excludes_null)
     }

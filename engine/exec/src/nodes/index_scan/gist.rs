@@ -16,8 +16,9 @@ use std::sync::Arc;
 /// such condition.
 pub(in crate::nodes) type CurrentElement<'e> = Option<(&'e IndexCondition, &'e Datum)>;
 
-/// Returns the strategy number and the comparison value of an index condition. Returns `None` for an array condition
-/// other than the one that `element` belongs to, which is left to the recheck.
+/// Returns the strategy number and the comparison value of an index condition. Only one array condition is searched
+/// element by element, and `element` identifies it. For any other array condition this returns `None`, and the recheck
+/// tests that condition.
 pub(in crate::nodes) fn comparison_operand<'a>(
     x: &mut Exec<'a>,
     condition: &'a IndexCondition,

@@ -20,7 +20,7 @@ pub(super) struct IndexOnlyState {
     slots: Vec<Option<Slot>>,
     /// The number of leading index columns that can be decoded from the key; see [`decodable_key_column_count`].
     decodable_key_columns: usize,
-    /// The scan's batch generation, which identifies the leaf that entries currently come from.
+    /// The B-tree scan's generation number, which identifies the leaf page that entries currently come from.
     leaf_generation: u64,
     map_generation: u64,
     /// The last block checked and whether it is all-visible. Valid only for the current leaf.

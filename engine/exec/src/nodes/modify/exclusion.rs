@@ -49,11 +49,11 @@ pub(super) fn index_values_for_tuple<'a>(
     Ok(found)
 }
 
-/// Checks for rows that conflict with the new row, whose entry is already in the index. If an in-progress transaction
-/// decides whether there is a conflict, waits for it.
+/// Checks for rows that conflict with the new row, whose entry is already in the index. If the answer depends on the
+/// outcome of an in-progress transaction, waits for that transaction.
 ///
-/// If the index is an ON CONFLICT arbiter, the conflict is reported at once instead, so that the new row does not block
-/// other transactions during the wait.
+/// An ON CONFLICT arbiter index reports the possible conflict at once instead. Otherwise the new row would block other
+/// transactions during the wait.
 pub(super) fn check_exclusion_constraint<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,

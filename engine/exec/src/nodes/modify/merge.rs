@@ -44,8 +44,8 @@ impl ModifyTableState {
     /// Loads the newest version of a concurrently updated row of `table`, and returns whether some WHEN clause may
     /// still apply to it.
     ///
-    /// If that version no longer matches its source row, the two are each processed as unmatched. A target row that had
-    /// no match is never given one.
+    /// If that version no longer matches its source row, both rows are processed as unmatched. A target row that had no
+    /// source row stays unmatched, even if its new version would match one.
     pub(super) fn recheck_match<'a>(
         &mut self,
         x: &mut Exec<'a>,

@@ -83,9 +83,9 @@ pub(super) fn route_and_insert<'a>(
 /// Rejects the tuple header's system columns (`xmin` and the like) in RETURNING for a row routed to a partition, in the
 /// cases where PostgreSQL does.
 ///
-/// PostgreSQL can return them only if the row was last formed for a partition. That is so if the destination's column
-/// order differs from the partitioned table's, or if the row is moved from a partition `from` whose column order is the
-/// same as the table's.
+/// PostgreSQL can return these columns only if it last built the tuple for a partition, not for the partitioned table.
+/// That happens in two cases. Either the destination's column order differs from the partitioned table's, or the row is
+/// moved out of a partition (`from`) that has the partitioned table's column order.
 pub(super) fn check_system_columns<'a>(
     x: &mut Exec<'a>,
     node: &ModifyTable,

@@ -187,8 +187,8 @@ impl ModifyTableState {
         }
     }
 
-    /// Locks a row before its BEFORE triggers fire, so that they never fire for a version other than the one that gets
-    /// changed. Returns `None` if `tid` is that version, or if there are no such triggers.
+    /// Locks a row before its BEFORE triggers fire, so that they fire only for the row version that gets changed.
+    /// Returns `None` if the caller can proceed with the version at `tid`, or if there are no such triggers.
     fn lock_for_triggers<'a>(
         &mut self,
         x: &mut Exec<'a>,

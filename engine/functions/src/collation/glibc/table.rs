@@ -53,14 +53,16 @@ pub(super) struct Element {
     pub has_backward_accents: bool,
     /// Whether the element can be reconstructed from its weights.
     pub is_decodable: bool,
-    /// Whether the element appears in a contraction at a position other than the last.
+    /// Whether the element can be followed by more characters of a contraction (several characters that sort as a
+    /// unit).
     may_continue_contraction: bool,
 }
 
 /// The weight table that defines one language's sort order.
 pub(crate) struct WeightTable {
     pub(super) release: Release,
-    /// All collation elements. Element 0 is used once for each byte of a character that the locale does not define.
+    /// All collation elements. A character that the locale does not define is represented by element 0, repeated once
+    /// for each of the character's bytes.
     elements: Vec<Element>,
     /// Indexes into `elements`, by code point.
     element_index_by_char: Vec<u32>,
@@ -228,7 +230,7 @@ impl WeightTable {
         self.element_index_by_char.get(c as usize).map_or(0, |at| *at as usize)
     }
 
-    /// Whether this byte always ends an element, regardless of what follows it.
+    /// Whether this byte of a text always ends a collation element (a unit of sorting), regardless of what follows it.
     #[inline]
     pub(super) fn ends_element(&self, byte: u8) -> bool {
         byte.is_ascii() && !self.elements[self.element_index(byte.into())].may_continue_contraction

@@ -16,8 +16,8 @@ const ICU_MAX_ACCENT_RUN_BYTE: u8 = 0x45;
 /// [`ICU_COMMON_WEIGHT`].
 const ICU_MAX_CASE_RUN_BYTE: u8 = 0xC5;
 const ICU_COMMON_WEIGHT: u8 = 0x05;
-/// This constant and the next two are accent weights that sort after all others: the horn diacritic and a letter's
-/// special form (both only before glibc 2.28), and the ligature marker.
+/// The accent weight of the horn diacritic before glibc 2.28. The next two constants are the weights of a letter's
+/// special form (also only before 2.28) and of a ligature. All three sort after every other accent.
 const HORN_ACCENT_WEIGHT: [u8; 2] = [0xFF, 0];
 const SPECIAL_FORM_WEIGHT: [u8; 2] = [0xFF, 1];
 const LIGATURE_WEIGHT: [u8; 2] = [0xFF, 2];

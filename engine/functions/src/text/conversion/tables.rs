@@ -61,7 +61,8 @@ pub(super) struct WhatwgDifferences {
     unassigned_codes: &'static [RangeInclusive<u32>],
     /// Ranges of codes that are mapped differently, each with the character of its first code.
     remapped_codes: &'static [(RangeInclusive<u32>, char)],
-    /// Ranges of characters that are encoded starting at the given code, regardless of how those codes are decoded.
+    /// Overrides that apply only to encoding: each is a range of characters and the code of its first character. Those
+    /// codes may decode to other characters.
     encode_overrides: &'static [(RangeInclusive<char>, u32)],
 }
 

@@ -50,8 +50,8 @@ impl<'a> ExcerptSelector<'a> {
         shown
     }
 
-    /// Adjusts a range of tokens that satisfies the query to the headline's length limits, when it is the only excerpt.
-    /// The range is extended at its end, and at its start only if the text ends too soon.
+    /// Fits `cover`, a range of tokens that satisfies the query, to the length limits of a headline that has a single
+    /// excerpt. A short range is extended at its end, and also at its start if the text ends too soon.
     fn fit_cover(&self, cover: &Range<usize>) -> Range<usize> {
         let ExcerptLimits { min_words, max_words, .. } = self.limits;
         let (least, most) = (

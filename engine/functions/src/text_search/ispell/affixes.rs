@@ -181,7 +181,8 @@ impl Affixes {
         Ok(())
     }
 
-    /// Resolves a flag set alias. If the file has AF lines, a set of flags is written as its number.
+    /// Resolves an alias for a set of affix flags. If the affix file defines aliases in `AF` lines, `written` is the
+    /// number of such an alias.
     pub(super) fn resolve_flag_alias<'a>(&'a self, written: &'a str) -> PgResult<&'a str> {
         if self.aliases.is_empty() || written.is_empty() {
             return Ok(written);

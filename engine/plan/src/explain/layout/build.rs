@@ -1,8 +1,9 @@
-//! Builds the lines from the top down. Each line gets a request for an output row, and requests the columns that it
-//! needs from its inputs.
+//! Builds EXPLAIN's lines from the top down. Each line is told which output row its parent needs, and in turn requests
+//! columns from its inputs.
 //!
-//! A node's projections are processed in reverse order. Most only substitute their expressions for their columns. A
-//! subquery's projection gets its own line, unless the subquery's row is exactly the requested one.
+//! A node's projections are processed in reverse order. For most of them, the computed columns in the requested row are
+//! just replaced by their expressions. A subquery's projection gets its own line, unless the subquery's row is exactly
+//! the requested one.
 
 use super::columns::{all_columns, display_column, is_column, substitute};
 use super::inputs::node_keys;
@@ -85,8 +86,8 @@ impl<'a> Layout<'a> {
         Ok(top)
     }
 
-    /// Returns the node's junk columns (row marks or a set operation's flag). The list is empty if a subquery ends at
-    /// the node, because they are not visible outside it.
+    /// Returns the node's junk columns (row marks or a set operation's flag). The list is empty for the top node of a
+    /// subquery, because junk columns are not visible outside their subquery.
     fn visible_junk_columns(&self, stage: ProjectedNode<'a>) -> Vec<Expr> {
         if stage.projections.iter().any(Projection::ends_subquery) {
             Vec::new()
@@ -136,7 +137,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Whether a subquery's row satisfies a request without a projection.
+    /// Whether a subquery's row can serve unchanged as the output row that the parent EXPLAIN line requests.
     fn needs_no_projection(
         &self,
         request: &OutputRequest,
@@ -341,7 +342,8 @@ fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
     uses.exceeds_limit(values, copies::MAX_ADDED_NODES)
 }
 
-/// Whether the request is satisfied by any row that contains the ordinary columns of a range-table entry.
+/// Whether an EXPLAIN line's request for an output row is satisfied by any row that contains the ordinary columns of
+/// the range-table entry `range`.
 fn accepts_extra_columns(request: &OutputRequest, range: usize) -> bool {
     matches!(request.requirement, RowRequirement::ExtraColumnsAllowed | RowRequirement::SubqueryScan(_))
         && request.row.iter().all(|expr| matches!(expr, Expr::Var(var) if var.rt == range && var.attno > 0))

@@ -13,8 +13,8 @@ use redoubt_analyze::visit;
 use redoubt_functions::types;
 use std::collections::HashSet;
 
-/// The maximum number of expression nodes that expanding a computed column may add. A column that would grow more is
-/// not expanded, and is compared as a column.
+/// The maximum number of expression nodes that may be added when EXPLAIN replaces a computed column by its expression.
+/// A column that would add more is not replaced, and is compared with other expressions as a column.
 const MAX_COLUMN_GROWTH_NODES: usize = 1000;
 
 impl Layout<'_> {
@@ -156,8 +156,8 @@ impl Layout<'_> {
         expr
     }
 
-    /// Normalizes a computed column. Returns `None`, so that it stays a column, if it is a constant or its expansion is
-    /// too large.
+    /// Expands a column that a lower node computes into an expression over FROM items, for comparisons. Returns `None`
+    /// if the value is a constant or the expansion is too large. The column is then kept as it is.
     fn normalize_column(&self, column: (usize, usize), value: &Expr) -> Option<Expr> {
         if let Some(known) = self.normalized_columns.borrow().get(&column) {
             return known.clone();

@@ -13,8 +13,9 @@ const CTID: i16 = -1;
 const TABLEOID: i16 = -6;
 
 impl Layout<'_> {
-    /// Whether a node is shown as returning its input's row unchanged. A node that skips rows does not evaluate
-    /// expressions for them, so it shows those expressions itself.
+    /// Whether EXPLAIN shows a node as returning its input's row unchanged. OFFSET and row locking may skip rows, and
+    /// expressions are not evaluated for skipped rows. Such a node is therefore shown as computing any expressions in
+    /// `row` itself.
     pub(super) fn is_pass_through(&self, kind: &NodeKind, row: &[Expr]) -> bool {
         use NodeKind as K;
         match kind {

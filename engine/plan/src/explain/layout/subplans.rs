@@ -1,8 +1,8 @@
 //! Positions and numbers subplans and WITH queries.
 //!
-//! They are numbered in the order in which PostgreSQL plans them: WITH queries first, then the subplans of each query
-//! level in the order written, an inner one before the one that contains it. A value passed between two of them takes a
-//! parameter number too, even if it is shown by name.
+//! They are numbered in the order in which PostgreSQL plans them. WITH queries come first, then the subplans of each
+//! query level in the order written. A nested subplan comes before the one that contains it. A value that is passed
+//! between two of them uses up a parameter number, even if EXPLAIN shows the value by name.
 
 use super::{Attachment, Layout, LineRole, SubPlanLabel, referenced_subplan};
 use crate::node::NodeKind;
@@ -73,8 +73,8 @@ impl Layout<'_> {
     }
 
     /// Returns the subplans called from the EXPLAIN lines under `root`, each with the line that calls it. Calls in
-    /// output rows come first, because a value may be shown at a different line than that of the node which computes
-    /// it.
+    /// output rows come first, because EXPLAIN may show a value at a line other than that of the node that computes the
+    /// value.
     fn subplan_calls(&self, root: usize) -> Vec<(SubPlanId, usize)> {
         let (lines, mut calls) = (root..self.lines[root].subtree_end, Vec::new());
         for at in lines.clone().filter(|at| self.computes_output(*at)) {

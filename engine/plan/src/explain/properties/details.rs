@@ -241,7 +241,8 @@ impl Explainer<'_> {
         Ok(Property::List(keys.iter().map(|key| printer.print_key(&key.expr)).collect::<PgResult<_>>()?))
     }
 
-    /// Prints a sort key. It uses the text of the first output row entry that has the same value, ignoring collations.
+    /// Prints a sort key for EXPLAIN. The text is taken from the first entry of the node's output row that has the same
+    /// value as the key, ignoring collations.
     fn print_sort_key(&self, key: &SortKey) -> PgResult<String> {
         self.printer().print_key(
             self.layout

@@ -243,8 +243,9 @@ impl LevelPlanner<'_, '_> {
         Ok(info)
     }
 
-    /// Adds to a semi join's required relations the outside relations that its conditions refer to, because they must
-    /// be joined first. If only the right side refers to them, that side cannot be deduplicated by its keys.
+    /// Adds to a semi join's `min_left` the relations outside the join that its conditions refer to laterally. Those
+    /// relations must be joined first. If the join's right side itself has such a reference, that side cannot be
+    /// deduplicated by its join keys.
     fn add_lateral_requirements(&self, info: &mut SpecialJoin, mentioned: &RelSet) {
         let scope = info.left.union(&info.right);
         let within = |set: &&RelSet| set.overlaps(&info.right);
@@ -405,8 +406,9 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Adds to `required` the relations of the lower outer joins that must be performed before a condition on the
-    /// `required` relations is tested. Returns whether there are any.
+    /// Finds the lower outer joins that must be performed before a condition can be tested. `required` holds the
+    /// relations that the condition needs, and the relations of those joins are added to it. Returns whether there are
+    /// any such joins.
     fn check_outer_join_delay(&mut self, required: &mut RelSet, pushed_down: bool) -> bool {
         let mut delayed = false;
         loop {

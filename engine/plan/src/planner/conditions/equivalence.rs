@@ -1,8 +1,8 @@
 //! Equivalence classes: sets of expressions that are known to be equal.
 //!
-//! `a = b` and `b = 5` put a, b and 5 into one class. From it the planner derives `a = 5` for the scan of a, and a
-//! single join clause per join however many were written. It also concludes that rows sorted by a are sorted by b.
-//! Every sort key is a member of a class too, if necessary of its own. This follows PostgreSQL's
+//! `a = b` and `b = 5` put a, b and 5 into one class. From the class, the planner derives `a = 5` for the scan of a. It
+//! derives a single join clause per join, however many were written. It also concludes that rows sorted by a are sorted
+//! by b. Every sort key belongs to a class too, and gets its own class if necessary. This follows PostgreSQL's
 //! src/backend/optimizer/path/equivclass.c and the section on it in src/backend/optimizer/README.
 
 pub(crate) mod key;
@@ -80,8 +80,8 @@ impl EquivalenceClass {
         self.members.push(member);
     }
 
-    /// Returns the member that equals this expression. A constant below an outer join is ignored, because above the
-    /// join it keeps its value where the other members are NULL.
+    /// Returns the member of the class that equals this expression. A constant member is ignored if the class is below
+    /// an outer join. In a null-extended row the other members are NULL, so they no longer equal the constant.
     pub(crate) fn find_member(&self, expr: &Expr) -> Option<&EquivalenceMember> {
         self.members.iter().find(|member| {
             !(member.is_constant && self.is_below_outer_join) && exprs_equal(&member.expr, expr)
@@ -417,7 +417,8 @@ impl LevelPlanner<'_, '_> {
         Ok(None)
     }
 
-    /// Returns the clause `left = right`: a source clause if there is one, or else a derived clause, which is cached.
+    /// Returns the clause `left = right` for two members of an equivalence class. A clause that the class was built
+    /// from is used if there is one. Otherwise a clause is derived and cached.
     pub(crate) fn equality_clause(
         &mut self,
         class: usize,

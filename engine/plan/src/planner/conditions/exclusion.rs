@@ -31,8 +31,8 @@ const EQUAL_STRATEGY: u8 = 3;
 const MAX_ARRAY_ELEMENTS: usize = 100;
 /// The maximum number of ORs whose arms are combined with each other in one proof.
 const MAX_OR_EXPANSION_DEPTH: usize = 3;
-/// The maximum number of ORs in a query for which combinations of arms are tried. With more, each OR is expanded
-/// separately, because the combinations grow with the cube of their number.
+/// The maximum number of ORs that a query may have for constraint exclusion to try combinations of their arms. With
+/// more ORs, each is expanded separately, because the number of combinations grows with the cube of the number of ORs.
 const MAX_COMBINED_ORS: usize = 4;
 /// The maximum number of conditions that are checked for contradictions with all others.
 const MAX_COMPARED_CONDITIONS: usize = 16;
@@ -165,7 +165,8 @@ impl LevelPlanner<'_, '_> {
         Ok(inspect::constant_bool(&expr) == Some(Some(false)))
     }
 
-    /// Whether the known conditions contradict the query's conditions. Expands the ORs from index `first` on.
+    /// Whether the conditions that a table's rows are known to satisfy contradict the query's conditions. ORs from
+    /// index `first` on are split into their arms.
     fn conditions_contradict(
         &self,
         known: &[KnownCondition],

@@ -62,8 +62,9 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Returns the restriction that a condition implies for one relation. It uses only parts that cannot fail, because
-    /// they are evaluated for rows that the whole condition would not see.
+    /// Returns the restriction that a condition implies for one relation. Only the parts of the condition that cannot
+    /// raise an error are used. The restriction is tested before the join, and so on rows that the whole condition
+    /// might never see.
     fn extract_restriction(&self, range: usize, expr: &Expr) -> Option<Expr> {
         match expr {
             Expr::Or(arms) => arms

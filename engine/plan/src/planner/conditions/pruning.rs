@@ -1,7 +1,8 @@
 //! Converts the conditions on a table's partition key into the tests that `crate::prune` uses.
 //!
-//! Conditions with constants select partitions before any is opened, and `exclusion` then checks each selected
-//! partition against all conditions. If other conditions remain, the plan prunes again at run time.
+//! Conditions with constants select partitions before any partition is opened. The `exclusion` module then checks each
+//! selected partition against all conditions. Conditions whose values are not constant are used to prune again at run
+//! time.
 
 use super::clause::Clause;
 use super::equivalence::strip_relabel;
@@ -364,8 +365,8 @@ fn has_column_or_subquery(operand: &Expr) -> bool {
     visit::any_node(operand, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_)))
 }
 
-/// Whether an operand can be evaluated speculatively: it can fail only in built-in code that leaves nothing to roll
-/// back.
+/// Whether a pruning operand can be evaluated before it is known to be needed. That is safe if any error can only come
+/// from built-in code that leaves nothing to roll back.
 fn is_safe_to_speculate(operand: &Expr) -> bool {
     let is_harmless = |call: &Call| {
         let is_pure = call.properties.is_immutable() && call.function.is_some();

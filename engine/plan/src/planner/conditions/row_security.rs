@@ -1,5 +1,5 @@
-//! Row security in plans. A table's security conditions stay with its scan. Any other condition, whether a filter or an
-//! index condition, sees a row before them only if it is leakproof.
+//! Row security in plans. A table's security conditions are tested in its scan. Any other filter or index condition may
+//! be tested before them only if it is leakproof.
 
 use super::clause::Clause;
 use crate::builder::Builder;
@@ -117,8 +117,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Rewrites a condition on the statement's target table so that it reads a row of the node's table, which is stored
-    /// in the slots `first`.
+    /// Rewrites a condition on the statement's target table for the table that a ModifyTable node writes. The result
+    /// reads that table's row from the value slots in `first`.
     fn map_to_row_slots(
         &mut self,
         condition: &mut Expr,

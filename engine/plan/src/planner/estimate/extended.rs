@@ -69,8 +69,8 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    /// Adds to `keys` the expressions by which the number of groups is estimated for a grouping expression: the
-    /// expression itself if it has statistics, otherwise its columns.
+    /// Adds to `keys` the expressions whose statistics estimate the number of groups for `expr`. These are `expr`
+    /// itself if it has statistics, and otherwise its columns.
     pub(crate) fn add_group_keys(&self, expr: &Expr, keys: &mut Vec<(usize, Expr)>) -> PgResult<()> {
         let is_known = !matches!(expr, Expr::Var(_)) && self.expression_stat_data(expr)?.is_some();
         inspect::for_each_var(expr, &mut |var| {
@@ -82,8 +82,9 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Returns the numbers of distinct values of keys of one table. Keys that a statistics object covers together yield
-    /// a single number. The largest key sets are used first, and among them those with more expressions.
+    /// Returns the numbers of distinct values of some grouping keys of one table. Keys that one statistics object
+    /// covers together yield a single number. The largest covered key sets are used first. Among sets of equal size,
+    /// those with more expressions come first.
     pub(crate) fn distinct_counts(&self, range: usize, mut keys: Vec<&Expr>) -> PgResult<Vec<f64>> {
         let mut counts = Vec::new();
         while keys.len() > 1 {
@@ -170,7 +171,8 @@ impl LevelPlanner<'_, '_> {
         Ok(share)
     }
 
-    /// Removes the equalities from `open`, and returns their selectivity according to the functional dependencies.
+    /// Estimates the selectivity of equality conditions from functional dependencies. `open` lists the conditions not
+    /// yet estimated, and the equalities are removed from it.
     fn dependency_selectivity(&self, objects: &[ExtendedStats], open: &mut Vec<&Expr>) -> PgResult<f64> {
         let mut fixed: Vec<(&Expr, f64)> = Vec::new();
         for expr in std::mem::take(open) {
@@ -285,8 +287,8 @@ fn key_index(object: &ExtendedStats, expr: &Expr) -> Option<usize> {
     object.keys.iter().position(|key| exprs_equal(strip_relabel(key), strip_relabel(expr)))
 }
 
-/// Chooses the statistics object whose list of most common combinations covers the most keys of the conditions, and at
-/// least two. The object with the fewest keys wins a tie.
+/// Chooses the statistics object whose MCV list covers the most keys that the conditions test. It must cover at least
+/// two. In a tie, the object with the fewest keys wins.
 fn best_mcv_object<'o>(objects: &'o [ExtendedStats], conditions: &[&Expr]) -> Option<&'o ExtendedStats> {
     let tested = |object: &ExtendedStats| {
         conditions

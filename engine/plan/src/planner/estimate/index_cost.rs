@@ -130,8 +130,9 @@ impl LevelPlanner<'_, '_> {
         Ok(IndexCost { startup, total, selectivity, correlation })
     }
 
-    /// The cost of reading `pages` of an index in each of a scan's `scans` searches. If the scan is repeated `loops`
-    /// times, this is the average, because later searches find pages in the cache.
+    /// The I/O cost of an index scan that makes `scans` searches, each of which reads `pages` index pages. If the scan
+    /// is repeated `loops` times, the result is the average per repetition, because later searches find pages in the
+    /// cache.
     fn index_page_cost(&self, index_pages: f64, pages: f64, scans: f64, loops: f64) -> f64 {
         let settings = self.builder.ctx.settings;
         let all_scans = scans * loops;

@@ -59,9 +59,9 @@ impl LevelPlanner<'_, '_> {
         Ok(clamp_rows(rows))
     }
 
-    /// For each multi-column unique key in `keyed` that is joined to one table of `other`, returns the number of
-    /// matches per row that independent key columns would give. Key columns are seldom independent, so one match per
-    /// row is the better estimate.
+    /// Finds the multi-column unique keys of the tables in `keyed` whose columns are all joined to one table in
+    /// `other`. For each key, returns the estimated matches per row if the key's columns were independent. They seldom
+    /// are, so one match per row is the better estimate.
     fn independent_matches_per_key(
         &self,
         clauses: &[Rc<Clause>],

@@ -7,7 +7,8 @@ use redoubt_analyze::query::Call;
 use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::{CallContext, Datum};
 
-/// The number of bounds from which a histogram is a large enough sample to be used without the default selectivity.
+/// The minimum number of bounds for a histogram to be trusted as a sample on its own, without mixing in the default
+/// selectivity.
 const FULLY_TRUSTED_HISTOGRAM_SIZE: f64 = 100.0;
 /// The minimum selectivity, for a pattern that matches none of the histogram bounds.
 const MIN_SELECTIVITY: f64 = 0.0001;

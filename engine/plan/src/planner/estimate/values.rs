@@ -30,8 +30,8 @@ impl Builder<'_> {
         })
     }
 
-    /// Returns the implementation of a call that may be evaluated at planning time: an immutable one or, for an
-    /// estimate, a stable one that is safe to try.
+    /// Returns the implementation of a call, if the call may be evaluated at planning time. An immutable function
+    /// always may. A stable function may if it is safe to try and the result is only used for an estimate.
     pub(crate) fn foldable_implementation(&self, call: &Call) -> PgResult<Option<ScalarFn>> {
         if call.properties.is_immutable() || !call.is_safe_to_evaluate_early() {
             return Ok(call.function.filter(|_| call.properties.is_immutable()));
@@ -59,8 +59,9 @@ impl Builder<'_> {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Returns the index of an operator's column operand, and the value of the other operand if it is known. If a
-    /// policy hides rows, only a leakproof operator gets the value, because the estimate could reveal those rows.
+    /// Returns the index of an operator's column operand, and the value of the other operand if it is known. If a row
+    /// security policy hides rows, the value is returned only for a leakproof operator. Otherwise the estimate could
+    /// reveal the hidden rows.
     pub(crate) fn compared_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
         let side = usize::from(self.local_relids(&call.args[0]).is_empty());
         let is_hidden = visit::any_node(

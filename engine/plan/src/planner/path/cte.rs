@@ -27,10 +27,10 @@ impl Builder<'_> {
         self.plan_level_with_request(query, demand)
     }
 
-    /// Returns the number of the CTE plan that a reference to a WITH query reads, and plans it if necessary. `inputs`
-    /// are the expressions that this reference supplies for the query's outer columns. They can differ between
-    /// references, because a rewrite may have replaced an outer column by a grouping key or by a column of the row
-    /// being written. Rewrites do not change the definition itself.
+    /// Returns the number of the CTE plan that a reference to a WITH query reads, and creates that plan if necessary.
+    /// `inputs` are the expressions that this reference supplies for the query's outer columns. References can supply
+    /// different expressions, because a rewrite may have replaced an outer column by a grouping key or by a column of
+    /// the row being written. Rewrites do not change the WITH query's definition.
     pub(crate) fn cte_plan_for_inputs(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
         if inputs.is_empty() || self.ctes[number].changes_data() {
             return self.plan_cte(number).map(|()| number);
@@ -68,8 +68,8 @@ impl Builder<'_> {
         self.plan_cte_variant(number, number, cte)
     }
 
-    /// Plans a WITH query, and stores the result as CTE plan number `store`. All plans of a recursive query use the
-    /// working table that belongs to `number`.
+    /// Plans the WITH query with index `number`, and stores the result as the CTE plan with index `store`. All plans of
+    /// one recursive query share its working table.
     fn plan_cte_variant(&mut self, number: usize, store: usize, cte: Cte) -> PgResult<()> {
         let query = *cte.query;
         let command = query.command;

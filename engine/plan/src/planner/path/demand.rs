@@ -1,9 +1,9 @@
 //! Passes a query's row limit and sort order down to a subquery or a branch of UNION ALL. The subquery then also keeps
-//! the paths that start quickly, or that have the order without a sort. Neither is guaranteed.
+//! the paths that start quickly, or that have the order without a sort. It need not follow the limit or the order.
 //!
-//! A key may be an expression over the subquery's columns. A branch without an index on it is sorted before the joins
-//! and conditions above have removed any rows. A key that can fail is therefore passed down only through levels that
-//! remove no rows.
+//! A sort key may be an expression over the subquery's columns. A branch without an index on that expression is sorted,
+//! which evaluates the key even for rows that the joins and conditions above would remove. A key that can raise an
+//! error is therefore passed down only through query levels that remove no rows.
 
 use crate::metadata::Rewrite;
 use crate::planner::conditions::equivalence::{EquivalenceMember, strip_relabel};
@@ -31,8 +31,8 @@ pub(crate) struct RequestedOutput {
 }
 
 impl RequestedOutput {
-    /// Returns the part of this request that a query can follow. The order is dropped if following it would change
-    /// which rows the query's LIMIT selects, or their side effects.
+    /// Returns the part of this request that a query can follow. The requested order is dropped if it would change
+    /// which rows the query's LIMIT selects, or would change their side effects.
     pub(crate) fn restricted_for_query(&self, query: &mut Query) -> RequestedOutput {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some();
         if self.order.is_empty() || is_cut || inspect::may_have_side_effects(query) {

@@ -1,6 +1,7 @@
-//! Relations that are known to have no rows. An inner join with one is not run, and UNION ALL leaves it out.
+//! Relations that are known to have no rows. An inner join with such a relation is not run, and UNION ALL omits such a
+//! branch.
 //!
-//! As in PostgreSQL, the other side's volatile calls are then not made.
+//! As in PostgreSQL, the volatile calls on the other side of such a join are then not made.
 
 use crate::builder::Builder;
 use crate::join::JoinType;
@@ -29,8 +30,8 @@ impl LevelPlanner<'_, '_> {
             })
     }
 
-    /// Copies the conjuncts of HAVING that have no aggregate into WHERE, if the query has no grouping keys. They have
-    /// the same value for all rows, so a false copy avoids reading any row.
+    /// Copies the conjuncts of HAVING that have no aggregate into WHERE, if the query has no grouping keys. Such a
+    /// conjunct has the same value for all rows. If it is false, its copy in WHERE avoids reading any row.
     pub(super) fn copy_having_to_where(&mut self) {
         let is_wanted = self.query.group_by.is_empty() && self.builder.is_enabled(Rewrite::EmptyRelations);
         let Some(having) = self.query.having.as_ref().filter(|_| is_wanted) else { return };

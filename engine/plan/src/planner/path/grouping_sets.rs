@@ -1,8 +1,8 @@
 //! Decides which grouping sets are computed from sorted rows, and which in hash tables.
 //!
-//! The input is read once, in the order of the first chain if that is sorted. Hash tables are filled during that pass,
-//! and each further sorted chain costs a sort. Chains are hashed only as long as their tables are expected to fit in
-//! memory together.
+//! A *chain* is a list of nested grouping sets, which one sort can serve. The input is read once, in the order of the
+//! first chain unless that chain is hashed. Hash tables are filled during that pass, and each further sorted chain
+//! costs a sort. Chains are hashed only as long as their tables are expected to fit in memory together.
 
 mod chains;
 
@@ -72,7 +72,7 @@ impl GroupingPasses {
     }
 }
 
-/// Returns the input order with which the grouping does not need its first sort.
+/// Returns the input order that lets a query with grouping sets skip its first sort.
 pub(super) fn input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
     Ok(match query.grouping_sets {
         Some(_) => group_keys_at(query, GroupingPasses::all_sorted(query)?.input_sort_keys()),
@@ -155,8 +155,9 @@ impl LevelPlanner<'_, '_> {
         Ok(found)
     }
 
-    /// Returns the output order of a grouping with grouping sets. If they form a single sorted chain, each subtotal
-    /// follows its groups. That matches the order of the keys as long as they sort NULLs last.
+    /// Returns the output order of a grouping with grouping sets. If the sets are nested and computed from one sort,
+    /// each subtotal row follows the groups that it covers. The output is then sorted by the grouping keys, provided
+    /// that they sort NULLs last.
     fn grouping_output_order(&mut self, spec: &AggregateSpec) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
         let ([chain], []) = (&spec.passes.sorted_chains[..], &spec.passes.hashed_sets[..]) else {
@@ -211,8 +212,8 @@ fn passes_cost(builder: &Builder<'_>, input: &Path, spec: &AggregateSpec, groups
     Ok(Cost { startup: startup + penalty, total: total + penalty })
 }
 
-/// Selects the chains of nested grouping sets to hash, as many as fit in `room` groups. Each hashed chain saves one
-/// sort, so the smallest are chosen first.
+/// Selects the chains of nested grouping sets to hash. Together they may have at most `room` groups. Each hashed chain
+/// saves one sort, so the smallest are chosen first.
 fn chains_that_fit(mut chains: Vec<(usize, f64)>, mut room: f64) -> Vec<usize> {
     chains.sort_by(|a, b| a.1.total_cmp(&b.1));
     let mut taken = Vec::from_iter(chains.into_iter().map_while(|(at, groups)| {

@@ -286,8 +286,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether the `live` tables are partitions of a table that is range-partitioned by this key alone. They are listed
-    /// in the order of their bounds.
+    /// Whether the tables in `live` are partitions of a table that is range-partitioned by this key alone. `live` lists
+    /// them in the order of their bounds.
     fn are_range_partitioned_by_key(&self, range: usize, live: &[usize], key: &PathKey) -> PgResult<bool> {
         let (RangeKind::Relation { relid, relkind: 'p', desc }, 2..) =
             (&self.builder.ranges[range].kind, live.len())

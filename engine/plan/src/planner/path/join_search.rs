@@ -332,9 +332,9 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Whether a set of relations has a lateral reference that cannot be satisfied. This happens if the referenced
-    /// relation can only be joined to the set as the inner side of an outer, semi or anti join, so that its row is
-    /// never available first.
+    /// Whether a set of relations has a lateral reference that cannot be satisfied. A referenced relation must supply
+    /// its row before the set is scanned. That is impossible if the relation can only be joined to the set as the inner
+    /// side of an outer, semi or anti join.
     fn has_unsatisfiable_lateral_ref(&self, set: &RelSet) -> bool {
         let lateral = self.outside_lateral_rels(set);
         let mut reached = set.clone();

@@ -1,7 +1,8 @@
-//! The MIN/MAX optimization. `min` and `max` need only the first row in the order of their argument. If a level has no
-//! other aggregates, each call becomes an init plan that reads that row.
+//! The MIN/MAX optimization. `min` and `max` need only the first row in the order of their argument. If a query level
+//! has no other aggregates, each call becomes an init plan that reads that row.
 //!
-//! The arguments must not be volatile, and neither must a condition that several scans would test.
+//! The arguments must not be volatile. If there are several calls, each has its own scan, so the query's conditions
+//! must not be volatile either.
 
 use super::grouping::for_each_expr_above_grouping;
 use super::index_paths::matches_column;
@@ -158,8 +159,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// If the relation is a UNION ALL, plans it again for the query order. Returns how far `not_null` was pushed down,
-    /// or `None` if there is no plan for this aggregate.
+    /// If the relation is a UNION ALL, plans it again in the sort order that a `min` or `max` call needs. Returns how
+    /// far the condition `not_null` was pushed down, or `None` if there is no plan for this aggregate.
     fn replan_union(&mut self, range: usize, not_null: &Expr) -> PgResult<Option<PushdownResult>> {
         let Some(unplanned) = self.base_rels.get_mut(&range).expect("registered").saved_subquery.take()
         else {

@@ -85,8 +85,8 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    /// Returns the distance that the query orders by, if the vector index may be used. The index may miss rows, so it
-    /// serves only queries with a LIMIT in which no row's value depends on other rows.
+    /// Returns the distance that the query orders by, if the vector index may be used. The index may miss rows. It is
+    /// therefore used only if the query has a LIMIT, and no output value depends on other rows.
     fn vector_distance_order(&self, range: usize, index: &IndexInfo, operator: Oid) -> Option<DistanceOrder> {
         let (query, [key]) = (&self.query, &self.query_order[..]) else { return None };
         let combines_rows = query.has_aggs

@@ -22,16 +22,16 @@ use std::rc::Rc;
 
 /// The minimum cost of a subquery for which planning it again with join conditions is worthwhile.
 const MIN_REPLAN_COST: f64 = 40.0;
-/// The row count below which a scan that costs less than `MIN_REPLAN_COST` is not worth parameterizing by a further
-/// relation.
+/// The minimum row count for parameterizing a cheap subquery scan by one more outer relation. A scan is cheap if it
+/// costs less than `MIN_REPLAN_COST`.
 const MIN_ROWS_TO_PARAMETERIZE: f64 = 20.0;
 /// The maximum number of relations that are tried as outer relations, first alone and then in pairs. Those with the
 /// fewest rows are chosen.
 const MAX_OUTER_CANDIDATES: usize = 4;
 /// The number of parameterized plans that are tried for every subquery that costs at least `MIN_REPLAN_COST`.
 const MIN_PLAN_ATTEMPTS: usize = 2;
-/// The subquery cost, per range-table entry, that justifies trying one more parameterized plan. It keeps planning a
-/// small part of the subquery's cost.
+/// The cost that a subquery must have, per range-table entry, for each additional parameterized plan that is tried.
+/// This keeps the planning effort small compared with the cost of running the subquery.
 const COST_PER_EXTRA_ATTEMPT: f64 = 25.0;
 /// The maximum nesting of replanned subqueries, because their copies multiply exponentially.
 const MAX_REPLAN_NESTING: usize = 2;
@@ -52,7 +52,7 @@ pub(crate) struct ReplanState {
     outer_rels: RelSet,
     /// The estimated number of outer rows.
     outer_rows: f64,
-    /// Whether a pushed condition can now fail, in which case the plan must not be used.
+    /// Whether a pushed join condition can raise an error inside the subquery. If so, the new plan must not be used.
     can_fail: bool,
 }
 
@@ -226,8 +226,8 @@ pub(super) fn condition_source(builder: &Builder<'_>, restriction: &Clause) -> C
     }
 }
 
-/// Returns how often an index search by these conditions runs because an enclosing subquery is parameterized. Later
-/// runs find pages in the cache.
+/// Returns how often an index search with these conditions is repeated by the parameterized subquery that contains it.
+/// The repetitions are cheaper, because they find pages in the cache.
 pub(crate) fn enclosing_loop_count<'c>(
     builder: &Builder<'_>,
     conditions: impl Iterator<Item = &'c Rc<Clause>> + Clone,

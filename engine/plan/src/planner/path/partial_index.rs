@@ -13,8 +13,9 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// Returns the restrictions that the index's predicate does not imply, or `None` if all must be tested. All must be
-    /// if rows are locked or modified, because a recheck may see a row version that is not in the index.
+    /// Returns the restrictions that a partial index's predicate does not imply, or `None` if all restrictions must be
+    /// tested. All must be tested if the statement locks or modifies rows, because a recheck may see a row version that
+    /// is not in the index.
     pub(crate) fn remaining_restrictions(
         &self,
         range: usize,

@@ -1,8 +1,8 @@
 //! Partitionwise joins and groupings.
 //!
-//! A *part* is a relation restricted to some partitions of its tables. Partitions write to the slots of their FROM
-//! item, so a part's paths have the same `relids` as the whole relation, and can use its conditions, classes and orders
-//! unchanged.
+//! A *part* is a relation restricted to some partitions of its tables. A partition's scan writes to the value slots of
+//! the partitioned FROM item. A part's paths therefore have the same `relids` as the whole relation, and can use its
+//! conditions, equivalence classes and sort orders unchanged.
 
 mod grouping;
 mod join;
@@ -53,7 +53,8 @@ struct RelPart {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Divides a partitioned FROM item into parts: one for each partition that contains some of the `live` tables.
+    /// Divides a partitioned FROM item into parts for partitionwise planning. There is one part for each partition that
+    /// contains some of the tables in `live`.
     pub(crate) fn divide_table_into_parts(&mut self, item: usize, live: &[usize]) -> PgResult<()> {
         let settings = self.builder.ctx.settings;
         let is_wanted = match self.from_rels.len() {
@@ -87,8 +88,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Returns a FROM item's partition key, if rows whose keys are equal under its operator families are certain to be
-    /// in the same partition.
+    /// Returns a FROM item's partition key, but only if equal keys are certain to be in the same partition. Equality is
+    /// that of the key's operator families.
     fn partition_key(&self, range: usize) -> PgResult<Option<ItemPartitionKey>> {
         let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[range].kind else {
             return Ok(None);
@@ -124,8 +125,9 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Returns the Append paths over all these parts of a partitionwise relation. A Merge Append is not possible,
-    /// because a join or grouping expects its input slots not to be overwritten between rows.
+    /// Returns the Append paths over all these parts of a partitionwise relation. A Merge Append is not possible. It
+    /// would alternate between the parts, which share their value slots, and a join or grouping needs its input slots
+    /// to stay unchanged between rows.
     fn append_parts(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
         let appended = |children: Vec<Rc<Path>>| {
             let (relids, width) = (children[0].relids.clone(), children[0].width);

@@ -74,8 +74,9 @@ impl RemotePath {
             .append_list(" ", &self.limit_clauses, " ")
     }
 
-    /// Whether further steps may be added to the remote query. No local or security conditions may remain, because the
-    /// remote server has no security barrier and might reorder them.
+    /// Whether a join, grouping, sort or limit may be added to the remote query. That requires the query to have no
+    /// locally tested conditions and no row security conditions. The remote server has no security barrier, and might
+    /// reorder conditions.
     pub(crate) fn is_extensible(&self) -> bool {
         self.filter.is_empty()
             && self.local_having.is_empty()

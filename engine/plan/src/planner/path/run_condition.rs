@@ -93,8 +93,8 @@ impl RankLimit {
     }
 }
 
-/// Returns the lowest rank limit, if the level has a single window with a single partition, and no function needs
-/// to read to the partition's end.
+/// Returns the lowest upper bound that a condition puts on a ranking window function. The query level must have a
+/// single window with a single partition. Also, no window function may need to read to the partition's end.
 pub(crate) fn rank_limit(query: &Query) -> Option<RankLimit> {
     let [window] = &query.windows[..] else { return None };
     let reads_all = |call: &WindowFunc| {

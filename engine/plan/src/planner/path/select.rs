@@ -211,7 +211,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     }
 
     /// Simplifies FROM and WHERE by pulling up subqueries, and by reducing or removing outer joins. Also returns the
-    /// relations that need a presence column for placeholders.
+    /// relations that need a hidden presence column, which shows whether an outer join has null-extended them.
     pub(crate) fn prepare_join_tree(&mut self) -> PgResult<(JoinTree, RelSet)> {
         let mut jointree = std::mem::take(&mut self.query.jointree);
         if let Some(condition) = &mut jointree.quals {
@@ -228,8 +228,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         Ok((tree, placeholder_rels))
     }
 
-    /// Removes the columns that only dropped subquery outputs read from the referenced columns of tables and UNION ALL
-    /// subqueries. An index may then cover the remaining columns.
+    /// Recomputes the referenced columns of tables and UNION ALL subqueries after unused subquery outputs were dropped.
+    /// A column that only those outputs read is removed. An index may then cover the remaining columns.
     fn narrow_used_columns(&mut self, tree: &mut JoinTree) {
         let Builder { ranges, referenced_columns, local_range_indexes, narrowed_unions, .. } =
             &mut *self.builder;

@@ -11,16 +11,17 @@ use redoubt_functions::key::KeyLayout;
 use redoubt_functions::types;
 use redoubt_version::Behavior;
 
-/// The minimum selectivity of a skipped column's range. For a narrower range, the number of values in it cannot be
-/// estimated.
+/// The minimum selectivity that a skip scan's range condition on a skipped column must have. The number of values in a
+/// narrower range cannot be estimated.
 const MIN_SKIPPED_SELECTIVITY: f64 = 0.005;
 
 /// The estimated number of index searches per leaf page in a skip scan. It is below 1 because the scan steps to the
 /// next leaf instead of searching when the next value is close.
 const SEARCHES_PER_PAGE: f64 = 1.0 / 3.0;
 
-/// Whether a B-tree scan skips through the values of an array condition instead of searching for each. It does if they
-/// form too many combinations with the `prefixes` of the preceding columns.
+/// Whether a B-tree scan skips through the values of an array condition instead of searching for each. It skips if
+/// there are too many combinations of these values with those of the preceding index columns. `prefixes` is the number
+/// of combinations for the preceding columns.
 pub fn skips_through_array(prefixes: usize, values: usize) -> bool {
     const COMBINATIONS_PER_VALUE: usize = 16;
     prefixes.saturating_mul(values) / COMBINATIONS_PER_VALUE > prefixes.saturating_add(values)
@@ -35,8 +36,9 @@ impl IndexColumn {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Returns the conditions that bound a B-tree scan, and its number of searches. A column without an equality is
-    /// treated as the list of its values, unless that needs more searches than the index has pages.
+    /// Returns the conditions that bound a B-tree scan, and the scan's number of searches. A column without an equality
+    /// is skipped, which takes one search for each of its values. It is not skipped if that needs more searches than
+    /// the index has pages.
     pub(crate) fn boundary_conditions<'c>(
         &self,
         range: usize,

@@ -376,8 +376,8 @@ fn sort_key_flags(query: &Query) -> Vec<bool> {
     wanted
 }
 
-/// Whether set-returning targets must be expanded before sorting and DISTINCT, because a key depends on them or
-/// there is no ORDER BY to postpone them past.
+/// Whether set-returning targets must be expanded before sorting and DISTINCT. This is the case if a sort or DISTINCT
+/// key depends on them, or if the query has no ORDER BY.
 fn expands_srfs_before_sort(query: &Query, sort_columns: &[bool]) -> bool {
     let targets = &query.target_list;
     query.has_target_srfs
@@ -385,9 +385,10 @@ fn expands_srfs_before_sort(query: &Query, sort_columns: &[bool]) -> bool {
             || targets.iter().zip(sort_columns).any(|(entry, key)| *key && inspect::returns_set(&entry.expr)))
 }
 
-/// Gives each set-returning target a separate call, so that equal volatile calls are each evaluated. This is done
-/// only if every such target is itself one of `calls`, and some of them are volatile. Returns those targets with
-/// the indexes of their calls. Equal calls inside expressions are still evaluated once, which `(f()).*` relies on.
+/// Gives each set-returning target a separate call, so that equal volatile calls are each evaluated. This is done only
+/// if some of `calls` are volatile, and every set-returning target is itself one of `calls`. Returns those targets with
+/// the indexes of their calls. Equal calls inside larger expressions are still evaluated once, which `(f()).*` relies
+/// on.
 fn assign_separate_srf_calls(query: &Query, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
     let exprs = targets.iter().map(|&at| (at, &query.target_list[at].expr));
     let sets = Vec::from_iter(exprs.filter(|(_, expr)| inspect::returns_set(expr)));

@@ -39,8 +39,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether a scan performs well for any parameter values: it reads few rows at worst, or only rows that the query
-    /// needs, in the order needed.
+    /// Whether a scan performs well for any parameter values. It does if it reads few rows even in the worst case. It
+    /// also does if it reads only rows that the query needs, in the order that the query needs.
     fn is_safe_for_generic_plan(&self, range: usize, path: &Path) -> PgResult<bool> {
         let (index, conditions, filter) = match &path.kind {
             PathKind::IndexScan { index, conditions, filter, .. } => (index, conditions, filter),
@@ -89,8 +89,8 @@ impl LevelPlanner<'_, '_> {
         Ok(if index.unique { 1.0 } else { rows })
     }
 
-    /// Marks the plan as parameter-sensitive if a LIMIT over many rows is a parameter, which is only estimated as a
-    /// tenth of the rows.
+    /// Marks the plan as sensitive to parameter values if it applies a LIMIT to many rows and the limit is a parameter.
+    /// The planner can only guess such a limit, as a tenth of the rows.
     pub(crate) fn check_parameterized_limit(&mut self, paths: &[Rc<Path>]) {
         let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter)
             || rank_limit(&self.query).is_some_and(|limit| limit.max_rank.is_none());

@@ -31,8 +31,8 @@ struct SlotEffects {
     filter_reads: Option<SlotSet>,
 }
 
-/// Fills in the live and external slots of every node and subplan. The `fixed` slots hold constants and parameters, so
-/// reading them creates no dependency.
+/// Fills in the live slots (needed by nodes above) and the external slots (supplied from outside) of every node and
+/// subplan. Read-only slots hold constants and parameters, so reading them creates no dependency.
 pub(crate) fn annotate_liveness(plan: &mut Plan, read_only_slots: &SlotSet, verifies: bool) -> PgResult<()> {
     let mut pass = LivenessPass {
         read_only_slots,

@@ -25,8 +25,9 @@ type ScanAndRange = (NodeId, usize);
 enum JoinSide {
     Preserved,
     Nullable,
-    /// The node is on the preserved side of a join that is itself within a nullable side. A recheck must use only the
-    /// marked row, because it cannot see the matches of any other row.
+    /// The node is on the preserved side of a join, and that join is on the nullable side of another join. A recheck
+    /// after a concurrent update must use only the node's marked row, because the recheck cannot see the matches of any
+    /// other row.
     PreservedWithinNullable,
 }
 
@@ -87,9 +88,10 @@ impl Builder<'_> {
         }
     }
 
-    /// Whether a node scans a subquery that a recheck runs again: one without FROM, or a LATERAL one that only joins
-    /// and filters. PostgreSQL pulls such subqueries up even below an outer join. The row marks go on the subquery's
-    /// FROM items instead of on the subquery.
+    /// Whether a node scans a subquery that is run again when a row is rechecked after a concurrent update. This
+    /// applies to a subquery without FROM, and to a LATERAL subquery that only joins and filters. PostgreSQL pulls such
+    /// subqueries up even below an outer join. The row marks go on the subquery's FROM items instead of on the
+    /// subquery.
     fn is_rerun_by_recheck(&self, level: &Level, kind: &NodeKind) -> bool {
         let &NodeKind::SubqueryScan { child, range } = kind else { return false };
         let top = &self.nodes[child.index()];

@@ -142,8 +142,8 @@ impl Builder<'_> {
         Ok(SubPlanId(self.subplans.len() as u32 - 1))
     }
 
-    /// Makes a subplan depend on the outer columns among its sort keys. A sort omits such keys, yet `ORDER BY random(),
-    /// outer.id` must run again for each outer row.
+    /// Makes a subplan depend on the outer columns among its sort keys. The Sort node omits such keys, because they are
+    /// constant within one run. A subquery with `ORDER BY random(), outer.id` must still run again for each outer row.
     fn depend_on_outer_sort_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
         let (outside, mut read) = (outer_ranges(query), Vec::new());
         visit::for_each_query(&mut query.clone(), 0, &mut |query, _| {

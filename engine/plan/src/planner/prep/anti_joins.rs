@@ -1,4 +1,5 @@
-//! Converts a left join of which only the unmatched rows are kept to an anti join, which stops at a row's first match.
+//! Converts a left join to an anti join if the query keeps only the unmatched rows. An anti join stops at a row's first
+//! match.
 //!
 //! ```sql
 //! SELECT a.* FROM a LEFT JOIN b ON a.x = b.y WHERE b.y IS NULL
@@ -6,7 +7,7 @@
 //! SELECT a.* FROM a ANTI JOIN b ON a.x = b.y
 //! ```
 //!
-//! No expression is moved. The join's condition must reject NULL in the tested column.
+//! No expression is moved. The join's condition must reject NULL in the column that IS NULL tests.
 
 use super::pullup::for_each_qual;
 use crate::builder::Builder;

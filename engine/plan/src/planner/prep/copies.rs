@@ -10,13 +10,13 @@ use redoubt_analyze::visit;
 /// The maximum number of expression nodes that substituting one subquery column may add. Only repeated doubling
 /// normally reaches it, so other plans stay as in PostgreSQL.
 pub(crate) const MAX_ADDED_NODES: usize = 25_000;
-/// The maximum number of expression nodes that substituting one column may add in a long chain of single-row VALUES,
-/// each of which names a step of a calculation. With `MAX_ADDED_NODES`, each row would compute the first steps
-/// thousands of times.
+/// The maximum number of expression nodes that substituting one column may add, in a statement with a long chain of
+/// single-row VALUES lists. In such a chain, each list computes one step of a calculation from earlier steps. With the
+/// higher limit `MAX_ADDED_NODES`, each row would compute the first steps thousands of times.
 pub(crate) const MAX_ADDED_NODES_IN_LONG_CHAIN: usize = 500;
-/// The maximum number of VALUES lists for which a statement still uses the higher limit `MAX_ADDED_NODES`. Such short
-/// chains are pulled up as far as possible, because a remaining subquery also computes values that a CASE would skip,
-/// and those may fail.
+/// The maximum number of VALUES lists for which a statement still uses the higher limit `MAX_ADDED_NODES`. With so few
+/// lists, subqueries are pulled up as far as possible. A subquery that is not pulled up computes all its values, even
+/// those that a CASE would skip, and those may raise an error.
 pub(crate) const MAX_VALUES_IN_SHORT_CHAIN: usize = 16;
 
 /// The number of nodes of an expression, with those of its subqueries.
@@ -58,7 +58,8 @@ impl ColumnUses {
         true
     }
 
-    /// Whether the second and later copies of some column, or of the whole row, would add more than `limit` nodes.
+    /// Whether replacing a subquery's columns by `values` would copy too much. It would if, for any column or for the
+    /// whole row, the copies after the first add more than `limit` expression nodes.
     pub(crate) fn exceeds_limit<'a>(&self, values: impl IntoIterator<Item = &'a Expr>, limit: usize) -> bool {
         let exceeds = |uses: usize, nodes: usize| uses.saturating_sub(1).saturating_mul(nodes) > limit;
         values.into_iter().enumerate().any(|(at, value)| {

@@ -560,9 +560,9 @@ fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: Colum
     Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty })
 }
 
-/// Whether an invalid cast of a constant is reported at planning time, even if no row evaluates it. This must be true
-/// for both the source and the target type. PostgreSQL does this for more types, but that would break statements that
-/// work in earlier releases.
+/// Whether an invalid cast of a constant to or from this type is reported at planning time, even if no row evaluates
+/// it. The error is reported only if both types of the cast qualify. PostgreSQL does this for more types, but following
+/// it would break statements that work in earlier Redoubt releases.
 fn reports_cast_error_at_planning(type_oid: redoubt_functions::Oid) -> bool {
     type_oid == types::UUID
         || builtin_type(type_oid).is_some_and(|info| matches!(info.category, 'B' | 'N' | 'S'))

@@ -179,7 +179,7 @@ fn join_grouped_subquery(
 type JoinedSubquery = (SubLink, Expr);
 
 /// Returns the GROUP BY targets whose subqueries may be converted to joins. The list is empty if another expression
-/// could repeat one of those subqueries, because the two copies must stay equal.
+/// could contain a copy of one of those subqueries. Such a copy must stay equal to the grouping key.
 fn rewritable_group_keys(query: &Query) -> Vec<usize> {
     let keys: Vec<_> = query.group_by.iter().map(|key| key.target).collect();
     let others = query.target_list.iter().enumerate().filter(|(at, _)| !keys.contains(at));
@@ -308,8 +308,9 @@ impl Builder<'_> {
         Ok(is_covered && catalog.inheritance_tree(relid)?.is_none())
     }
 
-    /// If a condition equates an inner column with an outer one, returns the call, the index of the inner operand, and
-    /// the grouping key for it as target number `target`.
+    /// Checks whether a condition equates an inner column with an outer one. If so, returns the equality call, the
+    /// index of its inner operand, and a grouping key for that operand. The key refers to the target list entry with
+    /// number `target`.
     fn as_correlation_key<'e>(
         &self,
         condition: &'e Expr,

@@ -1,8 +1,8 @@
 //! Decides when a join condition may be tested inside a subquery.
 //!
 //! As written, the condition sees only the rows that the subquery returns. Inside, it also sees rows that are later
-//! filtered out or superseded. It must therefore not be able to fail, and must respect the equality by which the
-//! subquery groups rows.
+//! filtered out or superseded. It must therefore be unable to raise an error. It must also give the same result for all
+//! values that the subquery groups as equal.
 
 use super::pullup::{from_list_ranges, is_plain_select};
 use super::pushdown::{ConditionSource, PushdownResult, is_plain_union_all, push_down, substitute_targets};
@@ -167,8 +167,8 @@ impl Builder<'_> {
         Ok(is_search)
     }
 
-    /// Whether an expression over one table is a key column of a non-partial index that satisfies `fits`, in each of
-    /// the table's partitions.
+    /// Whether an expression over one table is a key column of a non-partial index for which `fits` returns true. For a
+    /// partitioned table, each partition must have such an index.
     fn is_indexed(&self, expr: &Expr, fits: &dyn Fn(&IndexColumn) -> PgResult<bool>) -> PgResult<bool> {
         let mut ranges = RelSet::new();
         inspect::for_each_var(expr, &mut |var| {

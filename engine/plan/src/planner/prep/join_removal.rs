@@ -90,8 +90,8 @@ fn remove_joins_in_subtree(
     }
 }
 
-/// Whether the conditions select at most one row from the join of the `open` tables. This holds if the tables can
-/// be ordered so that the conditions determine a unique key of each.
+/// Whether the conditions select at most one row from the join of the tables in `open`. This holds if the tables can be
+/// visited in some order in which the conditions fix a unique key of each, given the earlier tables.
 fn matches_at_most_once(
     builder: &Builder<'_>,
     query: &Query,
@@ -187,7 +187,7 @@ fn is_group_key_fixed(
     Ok(true)
 }
 
-/// Whether a condition equates a key column with something that does not depend on the `open` relations.
+/// Whether a condition equates a key column with an expression that reads none of the relations in `open`.
 fn is_column_fixed(
     builder: &Builder<'_>,
     (range, attno): (usize, i16),

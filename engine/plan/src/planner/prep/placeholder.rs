@@ -25,11 +25,13 @@ use redoubt_analyze::visit;
 use redoubt_functions::Datum;
 use std::collections::BTreeMap;
 
-/// The maximum cost of a placeholder's value, in operator calls. It is limited because the value is computed at each
-/// use for each joined row. A subquery or a user-defined function costs more than this.
+/// The maximum cost, in operator calls, that a subquery's computed column may have for the subquery to be pulled up
+/// below an outer join. After pull-up, the column is computed at each use for each joined row. A nested subquery or a
+/// user-defined function exceeds this limit.
 const MAX_COST_IN_OPERATORS: f64 = 50.0;
-/// The maximum number of references to a column that may still become a placeholder. Nested views that each read a
-/// column twice would double its copies at every level.
+/// The maximum number of references that a subquery's computed column may have for the subquery to be pulled up below
+/// an outer join. Each reference gets a copy of the expression. Nested views that each read a column twice would double
+/// the copies at every level.
 const MAX_COPIES: usize = 16;
 
 /// Returns a reference to a relation's hidden presence column, which is true in its rows and NULL where an outer join
@@ -38,13 +40,14 @@ pub(crate) fn presence_column(witness: usize) -> Expr {
     Expr::Var(Var::row_presence(witness))
 }
 
-/// Builds a placeholder, which is NULL where an outer join has null-extended the relation `witness`.
+/// Builds a placeholder: an expression that yields `value`, or NULL where an outer join has null-extended the relation
+/// `witness`.
 pub(crate) fn new_placeholder(witness: usize, value: Expr) -> Expr {
     Expr::Placeholder { presence: Box::new(presence_column(witness)), value: Box::new(value) }
 }
 
-/// Returns a placeholder's plain value if its presence column has been folded to true, which means that it is never
-/// null-extended.
+/// Simplifies a placeholder, which yields `value` unless an outer join has null-extended its relation. Returns `value`
+/// if `presence` has been folded to true, which means that the relation is never null-extended.
 pub(super) fn fold_placeholder(presence: &Expr, value: &Expr) -> Option<Expr> {
     matches!(presence, Expr::Const { value: Datum::Bool(true), .. }).then(|| value.clone())
 }
@@ -66,7 +69,8 @@ pub(crate) fn presence_relation(query: &Query) -> Option<usize> {
     query.jointree.items.iter().find_map(find_in_item)
 }
 
-/// Whether a value is cheap enough to compute at each use, and has no aggregate of an outer query level.
+/// Whether a subquery's computed column allows the subquery to be pulled up below an outer join. The value must be
+/// cheap enough to compute at each use, and have no aggregate of an outer query level.
 pub(crate) fn can_become_placeholder(builder: &Builder<'_>, value: &Expr) -> bool {
     let max_cost = MAX_COST_IN_OPERATORS * builder.ctx.settings.cpu_operator_cost;
     !super::pullup::has_outer_aggregate(value)
@@ -94,11 +98,12 @@ pub(crate) fn heavily_referenced_columns(
     copies.into_keys()
 }
 
-/// Replaces placeholders by their plain values wherever no outer join can have null-extended the relation that they
-/// test. Index matching and estimates need the plain value. The scan of the tested relation needs it too, because
-/// it sets its presence column only after evaluating its conditions.
+/// Replaces placeholders by their plain values where possible. A placeholder is NULL if an outer join has null-extended
+/// a given relation, so it is unnecessary wherever no such join has run yet. Index matching and estimates need the
+/// plain value. So does the scan of that relation, because it sets the hidden column that placeholders test only after
+/// evaluating its conditions.
 ///
-/// Removes the relations that no longer need a presence column from `placeholder_rels`.
+/// Removes the relations that no longer need that column from `placeholder_rels`.
 pub(crate) fn unwrap_placeholders(query: &mut Query, tree: &mut JoinTree, placeholder_rels: &mut RelSet) {
     if placeholder_rels.is_empty() {
         return;

@@ -34,7 +34,7 @@ use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
 /// Pulls up the subqueries that can be joined directly instead of being run separately. Returns the new tree, and the
-/// relations that need a presence column for placeholders.
+/// relations that need a hidden presence column, which shows whether an outer join has null-extended them.
 pub(crate) fn pull_up(
     builder: &mut Builder<'_>,
     query: &mut Query,
@@ -65,8 +65,8 @@ struct PullUp<'p, 'a> {
     heavily_referenced_columns: Vec<(usize, i16)>,
     /// Subqueries that are not pulled up, because the copies of their columns would be too large.
     oversized_subqueries: RelSet,
-    /// The relations that have a hidden presence column. Placeholders read it to find out whether an outer join has
-    /// null-extended the relation.
+    /// The relations that have a hidden presence column, which is true unless an outer join has null-extended the
+    /// relation. Placeholders (computed columns of pulled-up subqueries) read it to decide whether they are NULL.
     placeholder_rels: RelSet,
 }
 
@@ -181,8 +181,8 @@ impl PullUp<'_, '_> {
     }
 
     /// Finds a subquery in the join tree that may be pulled up. `fixed` says that the tree is one side of an outer,
-    /// semi or anti join. Such a side must not become empty, because the other side's rows are joined to its one row.
-    /// `within` is the lowest such join above the tree.
+    /// semi or anti join. Pulling up a subquery without FROM must not leave such a side empty, because the join needs
+    /// that subquery's single row. `within` is the lowest such join above the tree.
     fn find_simple_subquery(
         &self,
         tree: &JoinTree,
@@ -449,8 +449,8 @@ fn is_plain_ignoring_locks(query: &Query) -> bool {
         && query.limit_offset.is_none()
 }
 
-/// Whether the query reads a working table, or a materialized WITH query that depends on an outer row. Such a result is
-/// kept only while this query's own scan runs.
+/// Whether the query reads a recursive query's working table, or a materialized WITH query that depends on an outer
+/// row. The rows of such a source are kept only while the scan of `query` itself runs.
 pub(crate) fn reads_varying_cte(query: &Query) -> bool {
     query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. }))
         || reads_correlated_cte(query)

@@ -1,8 +1,8 @@
 //! Pushes conditions on a subquery's columns into the subquery, where they can use indexes and keep rows out of joins,
 //! groups and sorts. A condition is pushed only if removing rows early cannot change the remaining rows.
 //!
-//! It must not be volatile. Otherwise a WHERE condition is pushed as in PostgreSQL, and a join condition has further
-//! requirements (`join_pushdown.rs`).
+//! The condition must not be volatile. Apart from that, a WHERE condition follows PostgreSQL's rules. A join condition
+//! has further requirements (`join_pushdown.rs`).
 
 use crate::builder::Builder;
 use crate::metadata::Rewrite;
@@ -149,7 +149,7 @@ pub(crate) fn move_having_to_where(builder: &Builder<'_>, query: &mut Query) -> 
     Ok(())
 }
 
-/// Whether a condition may distinguish values that a grouping by one of its columns considers equal.
+/// Whether a condition may give different results for two values of a column that the grouping considers equal.
 fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
     let mut failure = None;
     let found = visit::any_node(condition, &mut |node, _| {

@@ -51,8 +51,8 @@ pub(crate) fn pull_up_sublinks(
     }
 }
 
-/// Builds a join other than an inner one. Subqueries in its condition that refer only to the right side are joined
-/// on that side. For a semi join, the same applies to the left side.
+/// Builds an outer, semi or anti join. A subquery in its condition that refers only to the right side is converted to a
+/// join within that side. For a semi join, the same applies to the left side.
 fn build_special_join(
     builder: &mut Builder<'_>,
     parent: &mut Query,

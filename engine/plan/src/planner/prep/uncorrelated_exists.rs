@@ -1,7 +1,8 @@
-//! Rewrites an EXISTS that only equalities link to the outer row as `(outer values) IN (SELECT ...)`.
+//! Rewrites a correlated EXISTS as `(outer values) IN (SELECT ...)`, if only equalities link it to the outer row.
 //!
-//! The subquery must not be volatile. As in PostgreSQL it may be able to fail, except that for few outer rows it must
-//! not fail in one of the common ways.
+//! The subquery must not be volatile. As in PostgreSQL, it may contain expressions that can raise an error. If there
+//! are few outer rows, however, the rewrite is skipped for the expressions that commonly do so (see
+//! `may_fail_on_other_rows`).
 
 use super::pullup::{has_outer_aggregate, is_plain_select, reads_varying_cte};
 use crate::builder::Builder;

@@ -127,7 +127,7 @@ fn subdivide(g: &Geometry, most: i32, grid: Option<f64>) -> PgResult<Vec<Geometr
     })
 }
 
-/// Splits `Parts` into one item per polygon, one per line, and one for all points.
+/// Splits a geometry's parts into one item per polygon, one per line, and one for all points.
 fn split_into_components(
     PlanarParts { points, lines, polygons }: PlanarParts,
 ) -> impl DoubleEndedIterator<Item = PlanarParts> {

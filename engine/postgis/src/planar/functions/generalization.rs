@@ -178,8 +178,8 @@ fn snap_vertex(at: Coord, targets: &RTree<IndexedPoint>, tolerance: f64) -> Opti
     Some(Coord { x, y, ..at }).filter(|target| distance_2d(at, *target) < tolerance)
 }
 
-/// Snaps a path to `targets`. The nearest vertex moves to each target. Targets that no vertex moves to are inserted
-/// into their nearest segment.
+/// Snaps a path to the points `targets`. For each target, the nearest vertex within `tolerance` moves onto it. A target
+/// that receives no vertex is inserted into its nearest segment.
 fn snap_path(original: &[Coord], targets: &RTree<IndexedPoint>, tolerance: f64) -> PgResult<Vec<Coord>> {
     let (mut path, mut taken) = (original.to_vec(), FxHashSet::default());
     let mut moves: Vec<_> = (0..path.len())

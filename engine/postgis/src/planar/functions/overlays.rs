@@ -203,8 +203,8 @@ fn binary_overlay(
 }
 
 /// Converts a geometry to an overlay operand, merging the members of a collection because they may overlap. For an
-/// intersection, only polygons are merged. Merging lines bends them slightly at their rounded crossing points, and the
-/// intersection would then miss geometries that only touch them.
+/// intersection, only polygons are merged. Merging lines would round their crossing points and so bend them slightly.
+/// The intersection would then miss geometries that only touch those lines.
 fn overlay_operand(g: &Geometry, operation: OverlayOperation) -> PgResult<PlanarParts> {
     let parts = PlanarParts::from_shape(&g.shape)?;
     match operation {
@@ -254,7 +254,8 @@ fn reduce_precision(shape: &Shape, size: f64) -> PgResult<Shape> {
     Ok(parts.to_shape_or_empty(shape.kind()))
 }
 
-/// Nodes a set of lines. The results are split only where the lines end or branch.
+/// Nodes a set of lines, so that they intersect only at vertices. The results are split only where the lines end or
+/// branch.
 fn node_lines(parts: PlanarParts) -> PgResult<PlanarParts> {
     let ends = parts.lines.iter().flat_map(|line| [line.0.first(), line.0.last()]).flatten();
     let ends = FxHashSet::from_iter(ends.map(|at| coord_key(*at)));

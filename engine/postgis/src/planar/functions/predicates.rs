@@ -115,8 +115,8 @@ fn test_containment(a: Operand, b: Operand, inclusion: ContainmentTest, function
     })
 }
 
-/// Returns whether `outer` covers, contains or properly contains `inner`, if `outer` is an area and the test can be
-/// decided without an intersection matrix.
+/// A shortcut for testing whether `outer` covers, contains or properly contains `inner`. It gives an answer only if
+/// `outer` is an area and no DE-9IM intersection matrix is needed.
 fn test_area_containment(
     outer: &PreparedGeometry,
     inner: Operand,
@@ -178,9 +178,9 @@ fn matrix_matches_pattern(matrix: &str, pattern: &str) -> PgResult<bool> {
     Ok(matrix.to_uppercase().chars().zip(pattern.chars()).all(fits))
 }
 
-/// Implements `ST_LineCrossingDirection`. The sign gives the direction, negative for left. The magnitude is 1 for a
-/// single crossing, 2 for several crossings that end on that side, and 3 for several that first cross in that direction
-/// and end on the starting side.
+/// Implements `ST_LineCrossingDirection`. The sign is negative for left and positive for right. The magnitude is 1 for
+/// a single crossing. After several crossings, it is 2 if `b` ends on the opposite side of `a`, and the sign gives that
+/// side. It is 3 if `b` ends on its starting side, and the sign gives the direction of the first crossing.
 fn crossing_direction(a: &Geometry, b: &Geometry) -> PgResult<i32> {
     const ONLY_LINES_MESSAGE: &str = "ST_LineCrossingDirection takes only linestrings";
     a.check_same_srid(b, "ST_LineCrossingDirection")?;

@@ -187,8 +187,8 @@ fn triangulate_area(g: &Geometry) -> PgResult<Vec<Triangle>> {
     Ok(all)
 }
 
-/// Computes a Voronoi diagram. Four distant sites are added so that the outer cells are closed outside the box that
-/// they are clipped to.
+/// Computes a Voronoi diagram. Four distant sites are added to close the outer cells, which would otherwise be
+/// unbounded. Those cells then end outside the clipping box.
 fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind: Kind) -> PgResult<Geometry> {
     let tolerance = tolerance
         .filter(|given| *given >= 0.0)

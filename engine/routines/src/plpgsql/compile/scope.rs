@@ -96,8 +96,8 @@ impl Compiler<'_> {
         Ok(target)
     }
 
-    /// Accepts a construct (`leniency`) that PostgreSQL rejects, or returns `error` if `redoubt.strict` is on. If it is
-    /// accepted, records that the function depends on it, so that the compiled function is not reused in strict mode.
+    /// Accepts a construct (`leniency`) that PostgreSQL rejects, or returns `error` if `redoubt.strict` is on. An
+    /// accepted construct is recorded in the compiled function, so that the function is not reused in strict mode.
     pub(super) fn require_leniency(&self, leniency: Leniency, error: PgError) -> PgResult<()> {
         self.required_leniency.set(Some(leniency));
         if self.scope.tx.rejects_leniency(leniency) { Err(error) } else { Ok(()) }

@@ -19,8 +19,8 @@ use std::sync::Arc;
 
 /// An analyzed expression that only reads variables.
 pub(super) struct SimpleExpression {
-    /// The conditions under which the analysis remains valid. `None` if other sessions were changing the catalogs, in
-    /// which case it is used only once.
+    /// The conditions under which the analyzed expression remains valid. `None` if other sessions were changing the
+    /// catalogs during the analysis. The result is then used only once.
     validity_conditions: Option<PlanConditions>,
     row_types: RowTypeRelations,
     expr: Expr,
@@ -67,9 +67,9 @@ impl Expression {
             .transpose()
     }
 
-    /// Returns the expression as a simple expression (one that needs no executor), if it is one, analyzing it again if
-    /// necessary. Afterwards the interpreter has either no cached statement scope or one that is recent enough to
-    /// evaluate the expression in.
+    /// Returns the expression's simple form, which is evaluated without the executor, or `None` if it has none.
+    /// Analyzes the expression again if necessary. If `machine` has a cached statement scope afterwards, that scope is
+    /// recent enough for evaluating the expression.
     fn simple_form(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<SimpleExpression>>> {
         let mut known = match &*self.cached_plan.lock() {
             Some(PreparedPlan { plan: PlanKind::Query(..) | PlanKind::Evicted(_), variable_types })

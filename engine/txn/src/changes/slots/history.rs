@@ -15,7 +15,7 @@ pub(super) struct BranchHistory {
     /// The LSN at which this volume's history diverged from another branch. Cleared once a client's start position has
     /// been accepted.
     branch_lsn: Option<u64>,
-    /// The LSN at which the volume that this one was copied from had stopped. Cleared once a client's start position
+    /// If this volume is a copy, the LSN at which its source volume had stopped. Cleared once a client's start position
     /// has been accepted.
     stop_lsn: Option<u64>,
     /// Whether an operator has allowed a client that supplies no start position to read from the slot, although the
@@ -40,8 +40,8 @@ impl TxnManager {
         })
     }
 
-    /// Records in all replication slots that the volume that this one was copied from stopped at `lsn`. A client can be
-    /// past that point only if that volume was restarted.
+    /// Records in all replication slots that this volume is a copy, and that its source volume stopped at `lsn`. A
+    /// client can be past that point only if the source was restarted.
     ///
     /// # Errors
     /// Returns any error from the volume.

@@ -28,7 +28,7 @@ enum ScrubFolder {
     #[default]
     Archive,
     Snapshot(String),
-    /// The folder of this base backup's head, which holds the later log sorted by page.
+    /// The folder that holds this base backup's head: a copy of the log since the backup, sorted by page.
     Head(ObjectName),
 }
 
@@ -39,8 +39,8 @@ pub(crate) struct ScrubState {
     remaining_folders: Vec<ScrubFolder>,
     current_folder: ScrubFolder,
     remaining_objects: Vec<(ObjectName, u64)>,
-    /// When the scrub's last read ended, measured from the archiver's start, and the bytes that the read counts for in
-    /// the rate limit.
+    /// Two facts about the last read of the scrub (the background check of archived objects): when it ended, measured
+    /// from the archiver's start, and how many bytes it counts for in the rate limit.
     last_step_end_and_bytes: (Duration, u64),
     pass_bytes: u64,
     unrepaired_objects: BTreeMap<ScrubFolder, BTreeSet<ObjectName>>,
@@ -202,8 +202,8 @@ impl ArchiveSession<'_> {
         Ok(())
     }
 
-    /// Checks one object of a head (the log after a base backup, sorted by page). A damaged head is removed unless a
-    /// clone has a retention hold on it. The newest head is rebuilt from the log.
+    /// Checks one object of a head (a copy of the log since a base backup, sorted by page). A damaged head is removed,
+    /// unless a clone has a retention hold on it. If the removed head was the newest, it is rebuilt from the log.
     fn scrub_head_object(&mut self, head: &Store, base: ObjectName, name: &ObjectName) -> Result<()> {
         match head.get(name) {
             Err(error @ ArchiveError::Damaged { .. }) if head.has_object(name)? => {

@@ -15,8 +15,8 @@ pub(crate) struct Chain {
     pub sets: Vec<(usize, usize)>,
 }
 
-/// Divides the `chosen` grouping sets into chains of nested sets, each of which needs one sort. The first chain gets
-/// the empty sets. A single chain follows the order of the `wanted` keys as far as possible.
+/// Divides the grouping sets listed in `chosen` into chains of nested sets. Each chain needs one sort. The first chain
+/// gets the empty sets. If there is only one chain, its keys follow the order in `wanted` as far as possible.
 pub(super) fn divide_into_chains(
     sets: &[Vec<usize>],
     mut chosen: Vec<usize>,
@@ -65,7 +65,8 @@ struct Matching {
     matched_superset: Vec<Option<usize>>,
     /// The sets that are already matched with a superset.
     sets_with_superset: RelSet,
-    /// The sets that failed searches for an augmenting path have reached. No later search can succeed through them.
+    /// The grouping sets that were visited by a failed search for an augmenting path. No later search can succeed
+    /// through them.
     dead_ends: RelSet,
     /// For each set, its predecessor in the last search for an augmenting path.
     reached_from: Vec<usize>,
@@ -120,8 +121,8 @@ impl Matching {
         self.dead_ends = reached;
     }
 
-    /// Applies an augmenting path: matches the free subset with the set that reached it, that set's former subset with
-    /// the next, and so on.
+    /// Applies the augmenting path that ends at the unmatched subset `free`. That subset is matched with the set from
+    /// which the search reached it. The set's former subset is then matched in the same way, and so on.
     fn apply_augmenting_path(&mut self, free: usize) {
         self.sets_with_superset.insert(free);
         let mut next = Some(free);

@@ -26,7 +26,7 @@ struct JoinOrder {
     hint: Arc<Hint>,
     joins: Vec<[RelSet; 2]>,
     fixes_outer_side: bool,
-    /// The table sets of the joins that are only possible with their sides swapped.
+    /// The hinted joins that are only possible with their sides swapped, each given as its set of tables.
     reversed_joins: Vec<RelSet>,
 }
 
@@ -94,8 +94,9 @@ impl JoinHints {
         allowed
     }
 
-    /// Applies `Rows` hints to the estimate for a new join of two sets. A larger join gets the correction of a join
-    /// inside it exactly once, regardless of the join order.
+    /// Applies `Rows` hints to the row estimate for a new join of two sets of relations. A hint's correction also
+    /// applies to every larger join that contains the hinted tables. It applies exactly once, regardless of the join
+    /// order.
     #[cold]
     pub(crate) fn corrected_rows(&mut self, left: &RelSet, right: &RelSet, estimate: f64) -> f64 {
         let (joined, mut rows) = (left.union(right), estimate);
@@ -228,8 +229,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Runs the join search with the `Leading` hint. Joins that are individually legal can leave no way to join the
-    /// rest, and the search then restarts without the hint.
+    /// Runs the join search with the `Leading` hint. The hinted joins may each be legal, yet leave no way to join the
+    /// remaining relations. The search then restarts without the hint.
     fn join_with_leading_hint(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
         let before = (self.join_rels.clone(), self.remote_rels.clone(), self.partitioned_rels.clone());
         if let Ok(set) = propagate_transient(self.plan_join_list(items))?

@@ -1,7 +1,7 @@
 //! Memoize paths, which cache the inner side of a nested loop when the outer rows repeat its parameter values.
 //!
-//! Nothing on the inner side may be volatile. Keys are compared by their bytes, so values that are merely equal need
-//! not give the same rows.
+//! Nothing on the inner side may be volatile. Cache keys are compared by their bytes. It is therefore safe if two
+//! values that are equal but not identical give different rows.
 
 use super::*;
 use crate::planner::inspect;

@@ -10,10 +10,10 @@ use redoubt_version::is_built_in;
 use smallvec::SmallVec;
 
 impl LevelPlanner<'_, '_> {
-    /// Creates an equivalence class for each side of an outer join's equalities, so that index scans keep their sort
-    /// order for a merge join. Those equalities otherwise belong to no class. This is done only where there is no good
-    /// alternative: if hash joins are disabled, and for fetching the first rows of a full join, which cannot be a
-    /// nested loop.
+    /// Creates an equivalence class for each operand of an outer join's equalities, which otherwise belong to no class.
+    /// Index scans then keep their sort order for a merge join. This is done only in two cases that have no good
+    /// alternative. One is that hash joins are disabled. The other is fetching the first rows of a full join, which
+    /// cannot be a nested loop.
     pub(crate) fn add_outer_join_keys(&mut self) -> PgResult<()> {
         let may_hash = self.builder.ctx.settings.enable_hashjoin;
         let merged = self
@@ -237,9 +237,9 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether keys of two different types can be merged by calling the family's operators. Operators that depend on
-/// the time zone are not monotonic at daylight saving transitions, so only a full join, which has no alternative,
-/// uses them.
+/// Whether a merge join can compare keys of two different types by calling the operator family's operators. Operators
+/// that depend on the time zone are not monotonic at daylight saving transitions. They are therefore used only for a
+/// full join, which has no alternative.
 fn can_merge_cross_type(
     builder: &Builder<'_>,
     pair: &JoinPair<'_>,

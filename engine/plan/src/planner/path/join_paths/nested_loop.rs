@@ -58,8 +58,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether a join path that is parameterized by further relations is worth keeping. Those relations can usually be
-    /// joined first instead, and keeping every such path makes planning many times slower.
+    /// Whether to keep a join path that needs parameters from relations outside the join. Those relations can usually
+    /// be joined first instead, and keeping every such path makes planning many times slower.
     fn is_worth_keeping(&self, pair: &JoinPair<'_>, inner: &Path, needed: &RelSet) -> bool {
         if needed.is_empty() {
             return true;

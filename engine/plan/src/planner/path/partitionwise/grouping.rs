@@ -1,4 +1,5 @@
-//! Partitionwise grouping. When GROUP BY includes a partition key, each group lies within one part.
+//! Partitionwise grouping. The input is divided into parts, each of which covers some partitions. When GROUP BY
+//! includes a partition key, each group lies within one part.
 
 use super::*;
 use crate::planner::estimate::cost::clamp_rows;

@@ -1,4 +1,5 @@
-//! Partitionwise joins. Parts whose bounds overlap, directly or through other parts, form one part of the join.
+//! Partitionwise joins. Each input is divided into parts, each of which covers some partitions. Parts whose bounds
+//! overlap, directly or through other parts, form one part of the join.
 
 use super::*;
 use crate::builder::Builder;
@@ -81,8 +82,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Temporarily replaces three relations in `join_rels` by parts of them, so that the parts can be joined. A second
-    /// call restores the whole relations.
+    /// Temporarily replaces the `join_rels` entries of a join and of its two inputs by their partitionwise parts, so
+    /// that the parts can be joined. A second call restores the whole relations.
     fn swap_parts_with_rels(&mut self, sets: [&RelSet; 3], rels: &mut [JoinRel; 3]) {
         for (set, rel) in sets.into_iter().zip(rels) {
             std::mem::swap(self.join_rels.get_mut(set).expect("made before its parts"), rel);
@@ -159,8 +160,8 @@ fn are_keys_equated(
 }
 
 /// Groups the left and right parts of a partitionwise join, so that any two parts that may match are in the same group.
-/// A part without a match is left out, unless the join preserves its rows. In that case it is added to a neighbouring
-/// group, because null extension covers only the columns that the other side scans.
+/// A part without a match is left out, unless the join preserves its rows. Such a preserved part is added to a
+/// neighbouring group. It cannot be joined alone, because the join only null-extends columns that its other side scans.
 fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<PartGroup> {
     let mut partners = counts.map(|count| vec![Vec::new(); count]);
     for &(left, right) in pairs {

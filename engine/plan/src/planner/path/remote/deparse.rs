@@ -1,4 +1,5 @@
-//! Deparses an expression as SQL for a remote server, if it has the same meaning there (decision 93).
+//! Deparses an expression as SQL for a remote server, if it has the same meaning there (see
+//! docs/decisions/0093-remote-queries.md).
 
 use super::sql::Sql;
 use crate::builder::Builder;
@@ -58,8 +59,9 @@ pub(crate) struct Deparser<'d> {
     pub sends_outer_columns: bool,
     /// Whether the query may skip the expression, so that computing it in advance could raise a needless error.
     pub is_conditionally_evaluated: bool,
-    /// Whether a value's text form may appear in the query's result. That text must then equal the text that a scan
-    /// would fetch. For example, a scan fetches a remote boolean as `t`, whereas a cast gives `true`.
+    /// Whether a value's text form may appear in the remote query's result. That text must then equal the text that a
+    /// plain foreign scan would fetch. For example, a scan fetches a remote boolean as `t`, whereas a cast to text
+    /// gives `true`.
     pub may_return_text_form: bool,
     pub depth: usize,
 }
@@ -256,8 +258,8 @@ impl Deparser<'_> {
         Ok(format!(" {} ", self.builder.ctx.catalog.operator(oid)?.ok_or(NotShippable::Local)?.name))
     }
 
-    /// Deparses a function call. Casts are written as calls too, because an explicit cast would truncate a string that
-    /// an assignment rejects.
+    /// Deparses a function call. Casts are also written as function calls. Cast syntax would make an assignment cast
+    /// explicit, and so truncate an overlong string instead of rejecting it.
     fn deparse_function(self, call: &Call) -> ShipResult {
         let mut args = self.deparse_arguments(call)?;
         if let Some(last) = args.last_mut().filter(|_| call.variadic) {

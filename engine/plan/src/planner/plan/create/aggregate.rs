@@ -407,8 +407,8 @@ impl Builder<'_> {
     }
 }
 
-/// Whether it makes a visible difference how often an aggregate's inputs are evaluated. Such a call is never run by
-/// DataFusion, which reads the rows again for each grouping set.
+/// Whether it makes a visible difference how often an aggregate call's inputs are evaluated. If so, the call is never
+/// run by DataFusion, because DataFusion reads the rows again for each grouping set.
 fn has_observable_evaluation(call: &Expr) -> bool {
     properties::is_volatile(call)
         || visit::any_node(call, &mut |node, _| {
@@ -416,8 +416,8 @@ fn has_observable_evaluation(call: &Expr) -> bool {
         })
 }
 
-/// Removes and returns the steps of a call that compute its FILTER and, for rows that pass it, its arguments and sort
-/// keys.
+/// Removes an aggregate call's input steps from the call, and returns them as a program. The program evaluates the
+/// FILTER condition. For rows that pass, it also computes the arguments and sort keys.
 fn take_input_program(call: &mut AggCall) -> Program {
     let arguments = std::mem::take(&mut call.program);
     let Some(filter) = &mut call.filter else { return arguments };

@@ -167,8 +167,8 @@ impl Builder<'_> {
             .collect()
     }
 
-    /// Returns an `ExactSearch`, which lets the scan skip its recheck, if comparing the index keys is enough to
-    /// evaluate the conditions. Its columns are filled in by the liveness pass.
+    /// Returns an `ExactSearch` if comparing the index keys is enough to evaluate the conditions. The scan can then
+    /// skip its recheck. The `columns` field of the result is filled in later, by the liveness analysis.
     fn exact_search(&self, index: &IndexInfo, conditions: &[IndexClause]) -> Option<ExactSearch> {
         // Built-in indexes are excluded, because catalog rows may be updated in place.
         let is_exact = index.is_ordered()

@@ -113,8 +113,9 @@ impl Builder<'_> {
         Ok(Some(Sample { method, size, seed, exprs }))
     }
 
-    /// Adds a filter on the output columns of a scan node. A whole-row column is computed by the projection, which runs
-    /// after the node's filter, so a filter that reads it goes on a new node above.
+    /// Adds a filter on the output columns of a scan node. A node runs its filter before its projection, and the
+    /// projection computes any whole-row column. A filter that reads such a column therefore goes on a new node above
+    /// the scan.
     fn set_filter_after_projection(
         &mut self,
         id: NodeId,

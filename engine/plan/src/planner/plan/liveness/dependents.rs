@@ -1,8 +1,8 @@
 //! Decides when the cached result of a subquery or WITH query must be recomputed.
 //!
-//! A slot that a subtree reads from outside has a supplier: a nested loop, a recursive union, or the node that calls a
-//! correlated subquery. The supplier resets the results that depend on the slot. A rescan resets nothing, because one
-//! result may have several readers that start at different times.
+//! A subtree may read a value slot that is written outside it. The writer is a nested loop, a recursive union, or the
+//! node that calls a correlated subquery. That writer resets the cached results that depend on the slot. A rescan
+//! resets nothing, because one result may have several readers that start at different times.
 
 use super::{SlotEffects, children};
 use crate::node::{NodeKind, Plan};

@@ -7,13 +7,15 @@ use crate::node::{MergeAppend, NodeId, NodeKind, Plan};
 use crate::scan::{ScanColumns, SplitColumns};
 use redoubt_functions::{builtin_type, io};
 
-/// The minimum number of fixed-length columns for which decoding is postponed until a row has passed the filter.
-/// Decoding that many costs more than a second pass over the row, and so does decoding one variable-length column.
+/// The minimum number of fixed-length columns that make it worthwhile to postpone decoding until a row has passed the
+/// filter. Postponing costs a second pass over the row, which is cheaper than decoding this many columns. A single
+/// variable-length column also makes it worthwhile.
 const MIN_SPLIT_COLUMNS: usize = 4;
 
 impl LivenessPass<'_> {
-    /// Reduces the data that scans read. It fills in the columns to decode after the filter, the columns of searches
-    /// without a recheck, and the expected number of index entries.
+    /// Reduces the data that scans read. For each scan, it records which columns can be decoded after the filter, and
+    /// which are needed if the index recheck is skipped. It also records how many index entries the scan is expected to
+    /// read.
     pub(super) fn minimize_scan_reads(&mut self) {
         for at in 0..self.plan.nodes.len() {
             self.split_columns_at_filter(at);

@@ -155,8 +155,8 @@ impl Verifier<'_> {
         Ok(slots)
     }
 
-    /// Checks that a recheck reaches only scans with a row mark, and only through nodes that process each row
-    /// independently.
+    /// Checks the part of a plan that runs again to recheck a row after a concurrent update. Each of its scans must
+    /// have a row mark, and each node above those scans must process rows independently of each other.
     fn check_row_marks(&self, id: NodeId, recheck: &Recheck) -> PgResult<()> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {

@@ -1,8 +1,8 @@
-//! Folds row constructors. A row of constants becomes a constant, and a row whose fields are only selected or tested
-//! for NULL is never built.
+//! Folds row constructors. A row of constants becomes a constant. A row whose fields are only selected or tested for
+//! NULL is split into its fields, and never built.
 //!
-//! A row that is split into its fields must not be volatile, nor contain a set-returning call, an aggregate or a window
-//! function. It must not be a key of grouping sets either, because such a key becomes NULL while its columns do not.
+//! A row is not split if it is volatile, or contains a set-returning call, an aggregate or a window function. A key of
+//! grouping sets is not split either, because such a key becomes NULL while its columns do not.
 
 use crate::builder::Builder;
 use crate::metadata::Rewrite;

@@ -1,8 +1,8 @@
 //! Verifies that nodes which rely on sorted input receive it.
 //!
 //! Orders are derived from the nodes alone, not from the paths that they were created from. The planner may sort by an
-//! equal column, and omits constant keys. Slots that the plan equates or copies therefore form one class, and a class
-//! that may be constant or holds a computed value is omitted from both orders.
+//! equal column, and omits constant keys. Value slots that the plan equates or copies are therefore treated as one
+//! class. A class that may be constant or holds a computed value is ignored in both the required and the actual order.
 
 use super::{children, invalid_plan_error, replaces_empty_relations};
 use crate::aggregate::{AggStrategy, Aggregation};
@@ -240,8 +240,8 @@ impl SlotClasses {
         }
     }
 
-    /// Adds the columns and conditions of a scan. All columns of a partial index scan may be constant, because the
-    /// conditions that its predicate implies are not in the plan.
+    /// Records the columns and conditions of a scan. Any column of a partial index scan is treated as possibly
+    /// constant, because the plan omits the conditions that the index's predicate implies.
     fn add_scan(&mut self, scan: &ScanColumns, conditions: &[Expr], is_partial: bool) {
         for &(attno, slot) in &scan.columns {
             self.column_slots.insert((scan.range, attno), slot);
