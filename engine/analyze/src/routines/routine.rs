@@ -15,7 +15,7 @@ use redoubt_sql::tree as ast;
 /// cannot be cast, or `None` on success. The statement must have as many columns as `declared`.
 ///
 /// # Errors
-/// `0A000` if a cast would have to be computed above the query. Also fails if a catalog lookup fails.
+/// Fails if a catalog lookup fails.
 pub fn coerce_results(
     query: &mut Query,
     declared: &[(Oid, i32)],
