@@ -22,8 +22,8 @@ fn main() {
     }
 }
 
-/// Passes the linker script that groups hot functions together. Only for the default linker: mold and gold do not read
-/// such a script.
+/// Passes the linker a script that groups hot functions together. This is done only for the default linker, because
+/// mold and gold do not read such a script.
 fn pass_function_order_script() {
     let variable = |name| std::env::var(name).unwrap_or_default();
     let flags = variable("CARGO_ENCODED_RUSTFLAGS");

@@ -1,4 +1,5 @@
-//! The command line: argument parsing and output. Converts arguments into the typed options of the layers below.
+//! The command line: argument parsing and output. Converts arguments into the typed options that the other modules
+//! take.
 
 mod backups;
 mod check;

@@ -138,8 +138,8 @@ pub(crate) fn fetch_members(directory: &Path) -> Result<Option<Vec<Member>>> {
     }
 }
 
-/// Returns the settings that were changed in the writer's or standby's files and need a restart. Empty if it does not
-/// respond.
+/// Returns the settings that were changed in the writer's or standby's files and need a restart. Empty if that server
+/// does not respond.
 pub(crate) fn settings_pending_restart(directory: &Path) -> Vec<String> {
     let request = crate::instance::checks::Request::PendingRestart;
     Recipient::Checker

@@ -41,7 +41,7 @@ use tables::Table;
 pub(crate) struct Options {
     pub source: ConnectionInfo,
     pub target: ConnectionInfo,
-    /// The connection with which the target's subscription reaches the source.
+    /// The connection parameters with which the target's subscription connects to the source.
     pub subscription: ConnectionInfo,
     /// The connection with which the source reaches the target, for reverse replication.
     pub reverse_connection: ConnectionInfo,

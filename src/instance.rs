@@ -1,5 +1,5 @@
-//! The components of one running member: server, storage, caches, capacity and metrics. They do not depend on roles or
-//! archives.
+//! The components of one running cluster member: its server, storage, caches, capacity scaling and metrics. They do not
+//! depend on the code for writer and reader roles, or for archives.
 
 pub(crate) mod caches;
 pub(crate) mod capacity;

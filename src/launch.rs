@@ -1,4 +1,4 @@
-//! Starts and supervises members. Only [`start`] decides what `redoubt start` runs.
+//! Starts and supervises cluster members. [`start`] is the only place that decides which members `redoubt start` runs.
 
 mod dependencies;
 mod init;

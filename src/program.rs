@@ -51,8 +51,8 @@ pub(crate) fn mapping_limits() -> [Option<u64>; 2] {
 /// Makes statements respect `ulimit -d` and `ulimit -v`, if either is set.
 ///
 /// By default jemalloc keeps freed memory mapped, and the C library maps 64 MB for each of many threads, all of which
-/// counts against those limits. Both read their options before `main`, so the process re-executes itself once to change
-/// them.
+/// counts against those limits. Both allocators read their options before `main`, so the process re-executes itself
+/// once to change the options.
 pub(crate) fn apply_mapping_limits() {
     const JEMALLOC_CONF_ENV_VAR: &str = "_RJEM_MALLOC_CONF";
     const UNMAP_FREED_OPTION: &str = "retain:false";
@@ -83,7 +83,8 @@ pub(crate) fn run_id() -> u64 {
     *RUN_ID.get_or_init(|| RandomState::new().hash_one(()))
 }
 
-/// Returns the path of this program's binary as of the first call. The file may be replaced later.
+/// Returns the path of this program's binary, as determined at the first call. An upgrade may later replace the file at
+/// that path.
 pub(crate) fn binary_path() -> Result<PathBuf> {
     static BINARY_PATH: OnceLock<Option<PathBuf>> = OnceLock::new();
     // A chroot may have no /proc.

@@ -1,8 +1,8 @@
 //! Signal handling. A member stops on SIGINT or SIGTERM and, if it is supervised, when its supervisor exits.
 //!
 //! SIGHUP requests a reload, and never terminates a member. Its handler is installed first, and sets a flag that stays
-//! set until the member is ready to reload. A newly executed program has no handler yet, so SIGHUP is blocked when one
-//! is started: the kernel keeps the signal pending until [`unblock_sighup`].
+//! set until the member is ready to reload. A newly executed program has no handler yet, so SIGHUP is blocked before a
+//! program is executed: the kernel keeps the signal pending until [`unblock_sighup`].
 
 use nix::sys::signal::{self as nix_signal, SigSet};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};

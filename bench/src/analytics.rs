@@ -49,8 +49,8 @@ pub struct Workload {
 pub struct Query {
     /// The SQL to time.
     pub text: String,
-    /// A check query, for when ties make the returned rows nondeterministic. The row count and the result of the check
-    /// query are then compared instead of the rows.
+    /// A query that checks the result, for when ties in the sort order make the returned rows nondeterministic. The row
+    /// count and this query's result are then compared instead of the rows.
     pub check_sql: Option<String>,
 }
 

@@ -131,7 +131,7 @@ impl ScenarioRun<'_> {
         Ok(result)
     }
 
-    /// Starts a server on the directory `NAME/data`, which may exist.
+    /// Starts a server on the directory `<name>/data`, which may already exist.
     fn start(&self, kind: ServerKind, name: &str, settings: &[&str]) -> Result<TestedServer, String> {
         let settings = settings.iter().chain(&["redoubt.metrics_address="]).map(ToString::to_string);
         TestedServer::start(kind, self.suite, &self.home.join(name), &settings.collect::<Vec<_>>())

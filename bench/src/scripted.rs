@@ -4,7 +4,7 @@
 use crate::peer::{TestedServer, command_output};
 use redoubt_conformance::{Suite, path_arg, project_path};
 
-/// Creates the tables of a load. pgbench's own tables must already exist.
+/// Creates the tables of a scripted workload. pgbench's own tables must already exist.
 pub fn set_up(suite: &Suite, peer: &TestedServer, load: &str) -> Result<(), String> {
     run_psql_script(suite, peer, load, "setup").map(drop)
 }

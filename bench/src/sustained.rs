@@ -13,8 +13,8 @@ use std::process::Command;
 use std::time::Instant;
 
 const CLIENTS: u32 = 8;
-/// The `shared_buffers` that holds all the data, per unit of pgbench's scale factor. `SMALL_CACHE_KB_PER_SCALE` holds a
-/// tenth of it.
+/// The `shared_buffers` size that holds all the data, in kB per unit of pgbench's scale factor.
+/// `SMALL_CACHE_KB_PER_SCALE` holds a tenth of the data.
 const LARGE_CACHE_KB_PER_SCALE: u32 = 512 * 1024 / 20;
 pub const SMALL_CACHE_KB_PER_SCALE: u32 = 32 * 1024 / 20;
 const SCAN_COUNT: usize = 5;
@@ -38,7 +38,8 @@ pub struct SustainedBenchmark<'a> {
     pub home: &'a Path,
     /// pgbench's scale factor.
     pub scale: u32,
-    /// The duration of each TPC-B run with eight clients. The warm-up takes half as long, and every other run a sixth.
+    /// The duration of each TPC-B run with eight clients. The warm-up takes half as long, and all other runs take a
+    /// sixth as long.
     pub seconds: u32,
 }
 
@@ -105,8 +106,8 @@ impl SustainedBenchmark<'_> {
         Ok(())
     }
 
-    /// Measures pgbench's select-only load after a warm-up twice as long, and the median time of a table scan, whose
-    /// result is checked.
+    /// Measures pgbench's select-only load, after a warm-up that is twice as long as the measurement. Also measures the
+    /// median time of a table scan, and checks the scan's result.
     fn measure_reads(&self, peer: &TestedServer) -> Result<(Measurement, f64), String> {
         self.measure_cell(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
         let select = self.measure_cell(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;

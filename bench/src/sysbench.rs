@@ -7,7 +7,7 @@ use redoubt_conformance::Suite;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The number of sysbench tables. They are recreated before every round, because some loads grow or empty them.
+/// The number of sysbench tables. They are recreated before every round, because some workloads grow or empty them.
 const TABLE_COUNT: u32 = 4;
 const ROWS_PER_TABLE: u32 = 100_000;
 

@@ -19,7 +19,7 @@ const TABLES: [&str; 8] =
 const WRITE_SCRIPT: &str = "\\set key 32 * random(0, :orders / 8 - 1) + random(1, 7)
 UPDATE orders SET o_clerk = 'another' WHERE o_orderkey = :key;";
 
-/// The tables as defined in clause 1.4 of the specification, with the keys that it allows.
+/// Creates the tables as defined in clause 1.4 of the TPC-H specification, with the keys that the specification allows.
 const SCHEMA_SQL: &str = "
 CREATE TABLE region (r_regionkey int4 PRIMARY KEY, r_name char(25) NOT NULL, r_comment varchar(152));
 CREATE TABLE nation (n_nationkey int4 PRIMARY KEY, n_name char(25) NOT NULL, n_regionkey int4 NOT NULL,
@@ -45,8 +45,8 @@ CREATE TABLE lineitem (l_orderkey int8 NOT NULL, l_partkey int4 NOT NULL, l_supp
     l_shipinstruct char(25) NOT NULL, l_shipmode char(10) NOT NULL, l_comment varchar(44) NOT NULL,
     PRIMARY KEY (l_orderkey, l_linenumber));";
 
-/// Indexes on foreign keys, which clause 1.5.4 allows. Without the first one, PostgreSQL's plans for queries 17 and 20
-/// scan the largest table thousands of times.
+/// Creates indexes on foreign keys, which clause 1.5.4 of the TPC-H specification allows. Without the first index,
+/// PostgreSQL's plans for queries 17 and 20 scan the largest table thousands of times.
 const INDEXES_SQL: &str = "
 CREATE INDEX ON lineitem (l_partkey, l_suppkey);
 CREATE INDEX ON orders (o_custkey);";

@@ -2,7 +2,7 @@
 
 use tpchgen::q_and_a::queries;
 
-/// The validation values of each query's parameters, ordered by parameter number (clause 2.4).
+/// The validation values of each query's parameters, ordered by parameter number (TPC-H specification, clause 2.4).
 const PARAMETERS: [&[&str]; 22] = [
     &["90"],
     &["15", "BRASS", "EUROPE"],

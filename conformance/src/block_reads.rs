@@ -4,16 +4,17 @@
 use crate::target::TestServer;
 use std::collections::BTreeMap;
 
-/// The settings that both servers must be started with.
+/// The settings that both servers must be started with, so that `pg_stat_statements` counts each statement's block
+/// reads.
 pub const BLOCK_COUNT_SETTINGS: &[&str] = &[
     "shared_preload_libraries=pg_stat_statements",
     "pg_stat_statements.max=50000",
     "pg_stat_statements.track_utility=off",
 ];
 
-/// A statement is listed only if one call reads this many times as many blocks as in PostgreSQL.
+/// A statement is reported only if Redoubt reads at least this many times as many blocks per call as PostgreSQL does.
 const MIN_REPORTED_RATIO: f64 = 10.0;
-/// A statement is listed only if one call reads at least this many blocks.
+/// A statement is included in the report only if one call reads at least this many blocks.
 const MIN_REPORTED_BLOCKS: f64 = 300.0;
 
 /// The blocks read per call, by normalised statement text.

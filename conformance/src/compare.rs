@@ -7,11 +7,11 @@
 
 use crate::recording::{Exchange, ExchangeEnd};
 
-/// One statement of the reference run, as it appears in both recordings of PostgreSQL.
+/// One statement of the reference run, with the responses from both recorded runs of PostgreSQL.
 pub struct ExpectedExchange {
-    /// The statement and its response in the first recording.
+    /// The statement and its response in the first of the two recordings of PostgreSQL.
     pub first_recording: Exchange,
-    /// The statement and its response in the second recording, or `None` if that recording has no such statement.
+    /// The statement and its response in PostgreSQL's second recorded run, or `None` if that run has no such statement.
     pub second_recording: Option<Exchange>,
 }
 
@@ -20,13 +20,13 @@ pub struct ExpectedExchange {
 pub enum StatementMatch {
     /// Redoubt's exchange at this index has the same statement and the same response.
     Same(usize),
-    /// Redoubt's exchange at this index has the same statement but a different response.
+    /// The statement matches Redoubt's exchange at this index, but the responses differ.
     Differs(usize),
-    /// The statement was not sent to Redoubt: the run ended earlier, or psql sent something else.
+    /// The statement was not sent to Redoubt: Redoubt's run ended before it, or psql sent a different statement.
     Missing,
 }
 
-/// Pairs up the statements of PostgreSQL's two recordings.
+/// Pairs up the statements of the two recorded runs of PostgreSQL.
 pub fn pair_recordings(first: Vec<Exchange>, second: &[Exchange]) -> Vec<ExpectedExchange> {
     let partners = align_exchanges(&first, second);
     first
@@ -122,8 +122,8 @@ fn is_number(word: &str) -> bool {
     word.as_bytes().first().is_some_and(u8::is_ascii_digit)
 }
 
-/// Returns the text by which statements are aligned. Long numbers, which may be OIDs, are masked here and compared
-/// properly later.
+/// Returns the text by which the statements of two runs are matched up. Long numbers, which may be OIDs, are masked in
+/// it; they are compared after the matching.
 fn alignment_key(statement: &str) -> String {
     split_at_digits(statement)
         .into_iter()

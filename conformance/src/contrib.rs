@@ -41,8 +41,8 @@ const EXTENSIONS: &[&str] = &[
     "uuid-ossp",
 ];
 
-/// The suites that run without the recording proxy, because they use several connections whose messages it may reorder.
-/// They are scored by whole files, not by statements.
+/// The suites that run without the recording proxy, because they use several connections whose messages the proxy may
+/// reorder. They are scored by whole files, not by statements.
 const SUITES_WITHOUT_PROXY: &[&str] = &["dblink", "pgrowlocks"];
 
 /// One extension's suite.

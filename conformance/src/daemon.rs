@@ -14,7 +14,7 @@ impl Daemon {
         crate::server::fetch_package(name)
     }
 
-    /// Returns a command that runs the server with the libraries unpacked along with it.
+    /// Returns a command that runs the third-party server `name`, using the libraries that were unpacked with it.
     pub fn command(name: &str) -> Command {
         let root = Daemon::install_dir(name);
         let mut command = Command::new(root.join("usr/sbin").join(name));

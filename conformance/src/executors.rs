@@ -114,13 +114,13 @@ impl ExecutorTally {
 
 /// The outcome of trying one query in both executors.
 enum QueryOutcome {
-    /// The query did not run in DataFusion, for this reason.
+    /// The query did not run in DataFusion. The string gives the reason.
     NotRun(String),
     /// The query ran, with these results from DataFusion and from the row executor.
     Ran(Box<[QueryResult; 2]>),
 }
 
-/// The proxy that compares the executors. It keeps listening until the process ends.
+/// A proxy that compares the results of DataFusion and the row executor. It keeps listening until the process ends.
 pub struct ExecutorProxy {
     /// The port that clients connect to.
     pub port: u16,

@@ -85,8 +85,8 @@ impl Generator {
     }
 }
 
-/// The two servers under comparison, on 127.0.0.1. PostgreSQL is new; Redoubt is new or runs on a data directory from
-/// an earlier release.
+/// The two servers under comparison, on 127.0.0.1. PostgreSQL has a fresh data directory. Redoubt has a fresh one, or
+/// one from an earlier release.
 pub struct Servers<'a> {
     /// Redoubt's port.
     pub redoubt_port: u16,

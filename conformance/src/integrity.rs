@@ -1,5 +1,5 @@
 //! Runs `redoubt ctl check` as the last step of a test, to verify that indexes and constraints are consistent with the
-//! rows. `Target::check_integrity` does the same for a `Target`.
+//! rows. `TestServer::check_integrity` does the same for a `TestServer`.
 
 use crate::server::{Server, redoubt_binary};
 use std::path::Path;

@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// Returns a member's process ID.
+/// Returns the process ID of a cluster member.
 ///
 /// # Panics
 /// If the member is not running.
@@ -15,7 +15,7 @@ pub fn member_pid(dir: &Path, member: &str) -> String {
     text.split_whitespace().next().expect("a process id").to_string()
 }
 
-/// Sends a signal to a member.
+/// Sends a signal to the process of a cluster member.
 ///
 /// # Panics
 /// If the member is not running.
@@ -37,7 +37,7 @@ pub fn wait_until_stopped(pid: &str) {
     }
 }
 
-/// Kills a member and waits until it has exited, so that it can be started again.
+/// Kills a cluster member with SIGKILL and waits until it has exited, so that it can be started again.
 ///
 /// # Panics
 /// If the member is not running.
@@ -49,7 +49,7 @@ pub fn kill_9(dir: &Path, member: &str) {
     }
 }
 
-/// Whether a process still holds its ports, files and locks.
+/// Whether a process is still running, in the sense that it still holds its ports, files and locks.
 pub fn is_running(pid: u32) -> bool {
     // Another process's child may remain as a zombie ("PID (name) Z ..."). A zombie holds no resources once its other
     // threads have ended too: the main thread may end first, but locks are released only when the last one does.
@@ -59,7 +59,7 @@ pub fn is_running(pid: u32) -> bool {
     })
 }
 
-/// A member that a test has restarted individually. The process is killed on drop.
+/// A cluster member's process that a test has restarted individually. The process is killed on drop.
 pub struct MemberProcess(Child);
 
 impl MemberProcess {

@@ -4,8 +4,8 @@ use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// The first port of the range, which lies below the kernel's ephemeral ports. The console of `make run` uses a port
-/// 3,000 higher than its server, which is outside the range.
+/// The first port of the range that tests allocate from, which lies below the kernel's ephemeral ports. The console of
+/// `make run` uses a port 3,000 higher than its server, which is outside the range.
 const FIRST_PORT: u32 = 10_000;
 const PORT_COUNT: u32 = 3_000;
 

@@ -34,7 +34,7 @@ struct ExchangeLog {
     open_connections: usize,
 }
 
-/// One connection's state, shared by its two directions.
+/// The state of one proxied connection, shared by the forwarding of requests and of responses.
 struct Connection {
     /// The exchange in progress, if any.
     current_exchange: Option<Exchange>,

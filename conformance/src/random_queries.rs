@@ -28,7 +28,8 @@ pub const CREATE_TABLES_SQL: &str = concat!(
 /// The tables that nested queries read.
 pub const NESTED_QUERY_TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder"];
 
-/// A marker before a parenthesized condition that tests the planner's reasoning about NULL.
+/// An SQL comment that precedes, and so marks, each parenthesized condition generated to test the planner's reasoning
+/// about NULL.
 pub const NULL_TEST_MARKER: &str = "/* null test */";
 
 /// The data type of an expression.

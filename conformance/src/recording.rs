@@ -21,7 +21,7 @@ pub enum ExchangeEnd {
     Lost,
     /// The server closed the connection after a FATAL error.
     Closed,
-    /// The server sent nothing for longer than the hang limit.
+    /// The server sent nothing for so long that the proxy considered it hung.
     Hung,
 }
 
@@ -99,7 +99,7 @@ impl Exchange {
         self.answer.extend(result.into_iter().filter(|line| !in_result(line)));
     }
 
-    /// Whether a FATAL error explains the end of the connection.
+    /// Whether the response contains a FATAL error, which explains why the connection ended.
     pub fn has_fatal_error(&self) -> bool {
         self.answer.iter().any(|line| line.starts_with("error FATAL") || line.starts_with("error PANIC"))
     }

@@ -25,8 +25,9 @@ pub struct ReferenceRecordings {
 }
 
 impl ReferenceRecordings {
-    /// Opens the cached recordings, creating them first if necessary. Fails if PostgreSQL does not pass its own suite,
-    /// because then the harness is broken. `progress` is called with the name of each running test.
+    /// Opens the cached recordings of PostgreSQL's responses, creating them first if necessary. Fails if PostgreSQL
+    /// does not pass its own suite, because then the harness is broken. `progress` is called with the name of each
+    /// running test.
     pub fn load_or_record(
         suite: &Suite,
         mut progress: impl FnMut(&str),
@@ -46,8 +47,8 @@ impl ReferenceRecordings {
         Ok(reference)
     }
 
-    /// Records one full run, unless an earlier, interrupted invocation already completed it. Returns the run's summary
-    /// line.
+    /// Records one full run of the suite on PostgreSQL, unless an earlier, interrupted invocation already completed
+    /// that run. Returns the run's summary line.
     fn record_run(
         &self,
         suite: &Suite,

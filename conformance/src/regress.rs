@@ -57,7 +57,7 @@ pub struct SuiteRun {
     pub failed_set_up_statements: Vec<String>,
 }
 
-/// The proxy and output directory of one of the files that run concurrently.
+/// The proxy and output directory for one regression test file. Files that run concurrently each use their own.
 struct RunSlot {
     proxy: RecordingProxy,
     /// pg_regress's output directory.
@@ -169,8 +169,8 @@ impl SuiteRun {
         Ok(run)
     }
 
-    /// Switches to a new database. A spec that fails during its set-up is not torn down, and its leftovers must not
-    /// affect the next one.
+    /// Switches to a new database, so that leftovers of one isolation spec cannot affect the next. A spec that fails
+    /// during its set-up is not torn down.
     fn switch_database(&mut self) -> Result<(), String> {
         if !self.target.is_alive() {
             self.restart()?;
@@ -264,7 +264,7 @@ impl SuiteRun {
         self.target.run_sql(&self.database, sql)
     }
 
-    /// Returns the server's port and the database name, for clients that bypass the recording.
+    /// Returns the server's port and the database name, for clients that bypass the recording proxy.
     pub fn address(&self) -> (u16, &str) {
         (self.target.port, &self.database)
     }

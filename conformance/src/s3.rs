@@ -48,12 +48,13 @@ pub enum ProxyMode {
     RequireChecksums,
     /// Uploads with a checksum fail with this HTTP status.
     RejectChecksums(&'static str),
-    /// The upload of a base backup's first part takes 32 s, and is lost if the client disconnects.
+    /// The upload of the first part of a base backup takes 32 s. The part is not stored if the client disconnects in
+    /// that time.
     SlowFirstPart,
     /// A download of page images stalls after its first bytes, until the client disconnects. Range requests are not
     /// affected.
     StallImageDownloads,
-    /// This many further requests fail with this HTTP status.
+    /// The next requests fail. The fields are how many, and the HTTP status that they get.
     FailNext(u32, &'static str),
     /// Every response is cut off after 4 kB.
     TruncateResponses,
@@ -64,7 +65,7 @@ pub enum ProxyMode {
     BlockOwnerUpload,
     /// A request is blocked until the mode changes.
     Blocked,
-    /// The next download of page images is blocked. The mode is then `Blocked` until the test changes it.
+    /// The next download of page images is blocked. The proxy mode then becomes `Blocked` until the test changes it.
     BlockImageDownload,
     /// Requests are forwarded and counted.
     CountTraffic(TrafficCounts),
@@ -218,7 +219,7 @@ fn read_http_head(mut stream: &TcpStream) -> io::Result<String> {
     Ok(head)
 }
 
-/// Proxies one request and its response, according to the mode.
+/// Proxies one request and its response, injecting the fault that the current proxy mode selects.
 fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> io::Result<u64> {
     let head = read_http_head(client)?;
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
@@ -299,8 +300,8 @@ fn proxy_request(mut client: &TcpStream, port: u16, link: &Mutex<ProxyMode>) -> 
     }
 }
 
-/// Forwards a response and counts the traffic. The mode stays locked meanwhile, so a response is always counted by the
-/// time the test can read the counters.
+/// Forwards a response and counts the traffic. The proxy mode's lock is held meanwhile, so a response is always counted
+/// by the time the test can read the counters.
 fn forward_and_count(
     mut server: TcpStream,
     mut client: &TcpStream,

@@ -13,7 +13,7 @@ pub struct FileScore {
     pub name: String,
     /// Whether the output matched one of pg_regress's expected files.
     pub passed: bool,
-    /// Whether pg_regress passed the file only because it skipped itself, whereas PostgreSQL ran all of it.
+    /// Whether the test file passed only because it skipped its own tests, whereas on PostgreSQL it ran all of them.
     pub skipped: bool,
     /// The number of statements with the same response as in PostgreSQL.
     pub matched_statements: usize,
@@ -25,7 +25,7 @@ pub struct FileScore {
     pub crashed: bool,
     /// Whether a statement timed out.
     pub hung: bool,
-    /// The statement and message of each error with SQLSTATE XX000 that PostgreSQL does not raise.
+    /// The statement and message of each internal error (SQLSTATE XX000) that Redoubt raises and PostgreSQL does not.
     pub internal_errors: Vec<String>,
     /// The number of statements that start in the same transaction state and get the same response as in PostgreSQL,
     /// but end in a different state.

@@ -13,7 +13,7 @@ pub struct PsqlSession {
     pub last_output: Vec<String>,
 }
 
-/// The marker that psql echoes after the output of each call.
+/// The marker that psql echoes after each batch of statements, to show where their output ends.
 const END_MARKER: &str = "-- answered";
 
 impl PsqlSession {

@@ -44,7 +44,8 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    /// Stores `outcome` if all comparisons so far were `Same`, so that the first other outcome is kept.
+    /// Replaces this comparison with `outcome` if it is still `Same`, so that the first outcome that is not `Same` is
+    /// kept.
     pub(crate) fn keep_first(&mut self, statement: &str, outcome: Comparison) {
         if *self == Comparison::Same {
             *self = match outcome {
@@ -62,11 +63,12 @@ pub struct ComparisonTally {
     pub same_count: usize,
     /// The number of queries that failed on both servers.
     pub both_failed_count: usize,
-    /// The number of queries that only PostgreSQL supports.
+    /// The number of queries that PostgreSQL runs but Redoubt reports as unsupported.
     pub unsupported_count: usize,
     /// The number of queries that timed out on either server.
     pub timed_out_count: usize,
-    /// The number of cases that were compared only until their sessions ran in different orders.
+    /// The number of cases whose comparison stopped early, because their sessions ran in a different order on the two
+    /// servers.
     pub different_order_count: usize,
     /// The cases whose results differ, each with a description of the difference.
     pub differences: Vec<(String, String)>,
@@ -76,8 +78,8 @@ pub struct ComparisonTally {
     pub replica_match_counts: BTreeMap<&'static str, usize>,
     /// The numbers of requests, waits and cancels in scripts, and of errors and notices by SQLSTATE.
     pub event_counts: BTreeMap<String, usize>,
-    /// The random schema changes and maintenance applied to the current tables since the last difference was reported.
-    /// Earlier steps were reported with that difference.
+    /// The random schema changes and maintenance steps applied to the current tables since the last difference between
+    /// the servers was reported. Earlier steps were included in that report.
     pub(crate) ageing_history: Vec<String>,
 }
 
@@ -141,7 +143,7 @@ impl SessionPair {
         Ok(compare_responses(&theirs, &ours, rows))
     }
 
-    /// Runs a query on both servers concurrently. Returns PostgreSQL's response and then Redoubt's.
+    /// Runs a query on PostgreSQL and Redoubt concurrently. Returns their responses in that order.
     pub fn query_both(&mut self, query: &str) -> Result<[Vec<Message>; 2], String> {
         let mut clients = [&mut self.postgres, &mut self.redoubt];
         for client in &mut clients {

@@ -13,7 +13,8 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The sqlsmith program and both servers, which have the tables of the suite's first file and of the random queries.
+/// The sqlsmith program and both servers. The servers have the tables that the regression suite's first file creates,
+/// and those of the random query generator.
 pub struct Sqlsmith {
     suite: Suite,
     /// The directory into which sqlsmith is unpacked.

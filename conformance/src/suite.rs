@@ -39,7 +39,7 @@ impl Suite {
             .ok()
     }
 
-    /// Returns the directory of the checkout that has this version's score and lists of passing tests.
+    /// Returns the directory in the repository that has this PostgreSQL version's score and lists of passing tests.
     pub fn results_dir(&self) -> PathBuf {
         let all = crate::project_path("conformance");
         if self.major_version == DEFAULT_MAJOR { all } else { all.join(self.major_version.to_string()) }

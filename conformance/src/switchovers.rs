@@ -54,7 +54,7 @@ struct SwitchoverState {
 struct Session {
     /// The number of ReadyForQuery messages that the server has yet to send.
     pending_requests: usize,
-    /// Whether messages have been sent that still need a Sync.
+    /// Whether the client has sent extended-protocol messages that are not yet followed by a Sync.
     is_mid_request: bool,
     is_in_transaction: bool,
     is_pinned: bool,

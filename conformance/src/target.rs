@@ -68,7 +68,8 @@ impl TestServer {
         }
     }
 
-    /// Describes a PostgreSQL server from the suite. `reset` is passed to pg_resetwal after initdb.
+    /// Describes a server that runs the suite's PostgreSQL programs. `reset` holds the options that are passed to
+    /// pg_resetwal after initdb.
     pub fn postgres(
         suite: &Suite,
         reset: &'static [&'static str],
@@ -89,7 +90,7 @@ impl TestServer {
         }
     }
 
-    /// Turns `redoubt.strict` on, as the lists in `passing/` require.
+    /// Turns `redoubt.strict` on, which the tests listed in `passing/` need in order to pass.
     pub fn with_strict_mode(mut self) -> TestServer {
         self.is_strict = true;
         self

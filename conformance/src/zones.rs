@@ -91,8 +91,8 @@ impl Network {
     }
 }
 
-/// Creates and enters the namespace. All hosts' addresses are local, and a rule that precedes the local routes sends
-/// the traffic for them through the relay.
+/// Creates and enters the network namespace. All simulated hosts' addresses are local to it, and a routing rule that
+/// precedes the local routes sends their traffic through the relay.
 fn enter_namespace() -> io::Result<Tun> {
     let name = format!("redoubt-zones-{}", std::process::id());
     run_ip_command(&format!("netns add {name}"))?;

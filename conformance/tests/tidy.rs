@@ -60,9 +60,10 @@ const BINARY_LAYERS: &str =
 
 /// The maximum length of a source file.
 const MAX_FILE_LINES: usize = 600;
-/// The maximum length of a function, except for those listed in `conformance/long_functions.txt`.
+/// The maximum length of a function in lines, except for the functions listed in `conformance/long_functions.txt`.
 const MAX_FUNCTION_LINES: usize = 80;
-/// The maximum number of downcasts to the session in the code. This limit may only be lowered.
+/// The maximum number of places in the code that may downcast to the concrete session type. This limit may only be
+/// lowered.
 const MAX_SESSION_DOWNCASTS: usize = 1;
 
 fn repo_root() -> PathBuf {
@@ -425,8 +426,8 @@ fn long_tests_are_integration_tests_that_exist() {
     }
 }
 
-/// Checks that only a few files open a table's heap. A table definition that was read before the table was locked may
-/// refer to storage that has since been replaced.
+/// Checks that only a few source files open a table's heap. Opening it is error-prone: a table definition that was read
+/// before the table was locked may refer to storage that has since been replaced.
 #[test]
 fn heaps_are_opened_in_one_place() {
     // These files are exempt. System catalogs never change their storage, and a reader's part of a query runs under its

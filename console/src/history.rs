@@ -61,7 +61,8 @@ pub struct HistoryUpdate {
     /// A digest of the sender's recent events. Release 0.5.0 does not send it.
     #[serde(default)]
     events_digest: Option<u64>,
-    /// All of the sender's recent events as JSON, if the recipient's digest differed. Otherwise empty.
+    /// All of the sender's recent events as JSON, if the recipient's digest of its own events differed from the
+    /// sender's. Otherwise empty.
     #[serde(default)]
     events: Vec<String>,
 }

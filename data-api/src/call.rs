@@ -81,8 +81,8 @@ enum Field {
     IsNull(bool),
     BooleanValue(bool),
     LongValue(i64),
-    /// A floating-point parameter, as its original JSON text. It is left for the engine to parse, because that parser
-    /// rounds correctly. NaN and the infinities are strings.
+    /// A floating-point parameter, as its original JSON text. The text is passed on unparsed, because the SQL engine's
+    /// float parser rounds correctly. NaN and the infinities are JSON strings.
     DoubleValue(Box<serde_json::value::RawValue>),
     StringValue(String),
     BlobValue(String),

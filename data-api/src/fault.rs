@@ -34,8 +34,8 @@ impl ApiErrorKind {
 }
 
 impl ApiError {
-    /// Logs `error` and returns an internal server error. Use it only before a statement has run, because the SDKs
-    /// retry the request.
+    /// Logs `error` and returns an internal server error. The AWS SDKs retry the request after such an error, so use it
+    /// only before a statement has run.
     pub(crate) fn internal(error: impl std::fmt::Display) -> ApiError {
         tracing::error!(%error, "a call of the Data API has failed");
         ApiErrorKind::InternalServerError.with_message("see the server's log")

@@ -12,8 +12,8 @@ use serde::Deserialize;
 pub struct DesiredState {
     pub copies: usize,
     pub readers: usize,
-    /// Whether the first instance has yet to fill the volume from an archive. Until then no second instance may start,
-    /// because it would create an empty volume.
+    /// Whether the first instance has yet to fill the volume from an archive. Until it has, no second instance may
+    /// start, because that instance would create an empty volume.
     pub is_restoring: bool,
 }
 

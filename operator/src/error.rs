@@ -6,10 +6,10 @@ pub type Result<T = ()> = std::result::Result<T, Error>;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The step cannot succeed until the user changes something.
+    /// The reconcile step cannot succeed until the user changes something.
     #[error("{0}")]
     Refused(String),
-    /// The step is in progress, or something that it needs does not exist yet.
+    /// The reconcile step is still in progress, or something that it needs does not exist yet.
     #[error("{0}")]
     Waiting(String),
     #[error("Kubernetes: {0}")]

@@ -161,7 +161,7 @@ impl Manifests<'_> {
     }
 
     /// Returns the Service for the writer or the readers. It selects all instances, because each instance's router
-    /// forwards connections to the right one, so a failover changes no Service.
+    /// forwards connections to the right instance. A failover therefore changes no Service.
     fn service(&self, address: &str) -> Value {
         let ports = json!([{ "name": "postgresql", "port": 5432, "targetPort": address }]);
         self.owned_object(

@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
-/// A cluster's Kubernetes objects and status report, as read in one reconcile pass. Pods and claims are keyed by pod
-/// name.
+/// A cluster's Kubernetes objects and status report, as read in one reconcile pass. Pods and PersistentVolumeClaims are
+/// keyed by pod name.
 #[derive(Default)]
 pub struct ClusterView {
     pub pods: BTreeMap<String, Pod>,

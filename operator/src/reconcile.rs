@@ -31,7 +31,7 @@ const REAPPLY_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub struct ReconcileCache {
     history: ReportHistory,
-    /// The digest of each object when it was last applied.
+    /// For each Kubernetes object, its digest and the time when it was last applied.
     applied_digests: HashMap<String, (String, Instant)>,
     /// The digest of the roles, passwords and databases that were last applied.
     applied_roles_digest: String,
@@ -76,8 +76,8 @@ pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<
 }
 
 impl ReconcilePass<'_> {
-    /// Runs all steps of the pass and returns whether the cluster is settled. Each step runs even if another fails,
-    /// because a rejected spec or a failing script must not delay a repair.
+    /// Runs all steps of the reconcile pass, and returns whether the cluster has reached its desired state. Each step
+    /// runs even if another fails, because a rejected spec or a failing script must not delay a repair.
     async fn run(&mut self) -> Result<bool> {
         self.namespace
             .set_finalizer(self.cluster, self.cluster.spec.deletion_policy != DeletionPolicy::Retain)

@@ -20,7 +20,8 @@ pub struct ClusterRecord {
     /// The storage spec at creation. A StatefulSet's claim template cannot change, so later sizes are applied to the
     /// claims directly.
     pub first_storage: Storage,
-    /// The archive and folder that a restore or a clone reads from, for as long as it needs them.
+    /// The archive and folder that a restore or a clone reads its data from. It is `None` once they are no longer
+    /// needed.
     pub origin: Option<(Archive, String)>,
     /// A digest of the archive credentials. Instances get these through their environment, so new credentials require
     /// new pods.
@@ -37,21 +38,22 @@ pub struct ClusterProgress {
     pub is_published: bool,
     /// The PostgreSQL major version that a writer last reported.
     pub postgres_version: Option<i32>,
-    /// Whether the passwords from the Secrets have been set at least once.
+    /// Whether the roles' passwords have been set from their Secrets at least once.
     pub has_roles: bool,
     /// The role memberships that the operator has granted, as (role, member).
     pub grants: BTreeSet<(String, String)>,
     /// The owner that the spec last named for each database. An owner set by an import or a user stays until the spec
     /// names a different one.
     pub owners: BTreeMap<String, String>,
-    /// The settings sent to the cluster that take effect only at a restart.
+    /// The settings that were sent to the cluster and that take effect only at a restart.
     pub start_settings: Option<BTreeMap<String, String>>,
-    /// How many times `start_settings` has changed. This is part of the pods' revision, so that each change restarts
-    /// them.
+    /// How many times `start_settings` has changed. This number is part of the pods' revision, so that each change
+    /// restarts the pods.
     pub restarts: u32,
     /// The digests of the Secrets in use, keyed by purpose.
     pub secrets: BTreeMap<String, String>,
-    /// The name of the snapshot or retention hold that the server has created for a clone in its source's archive.
+    /// For a clone, the name of the snapshot or retention hold that the server has created in the source cluster's
+    /// archive to keep the clone's data.
     pub origin_snapshot: Option<String>,
     pub import: ImportStage,
     /// The time up to which scheduled snapshots have been handled, in seconds since the Unix epoch.
@@ -103,7 +105,7 @@ impl ClusterRecord {
         self.spec.archive.as_ref().map(|archive| archive.location(&self.archive_folder))
     }
 
-    /// Returns the archives that running instances need access to.
+    /// Returns the archives that the cluster's running instances need access to.
     pub fn archives_in_use(&self) -> impl Iterator<Item = &Archive> {
         self.origin
             .iter()
@@ -121,8 +123,8 @@ impl ClusterRecord {
 }
 
 impl Cluster {
-    /// Whether this Cluster has yet to be filled from the archive of the cluster `source`. It may not have a record
-    /// yet.
+    /// Whether this Cluster has yet to be filled from the archive of the cluster `source`. This Cluster may not have an
+    /// operator record yet.
     pub fn will_read_archive_of_source(&self, source: &str, folder: &str) -> bool {
         let is_empty = self.status.as_ref().is_none_or(|status| status.postgres_version.is_none());
         let names_it = self.spec.restore_source().is_some_and(|origin| {

@@ -22,8 +22,8 @@ pub fn grants(spec: &ClusterSpec) -> BTreeSet<(String, String)> {
         .collect()
 }
 
-/// Returns the script that applies a spec. `verifiers` is keyed by role name, and `before` records what earlier scripts
-/// have done.
+/// Returns the SQL script that applies a spec's roles and databases. `verifiers` has the password verifiers by role
+/// name, and `before` records what earlier scripts have done.
 pub fn apply_spec_script(
     spec: &ClusterSpec,
     verifiers: &BTreeMap<String, String>,

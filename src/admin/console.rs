@@ -15,8 +15,8 @@ use serde_json::{Value, json, to_value};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// A console request that runs in a separate process, because a failover outlives the instance, a clone opens a second
-/// volume, and the archive's object store may hang.
+/// A console request that must run in a separate process: a failover outlives the instance that requests it, a clone
+/// opens a second volume, and the archive's object store may hang.
 #[derive(Serialize, Deserialize)]
 enum Request {
     Backups,

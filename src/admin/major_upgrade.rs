@@ -23,7 +23,7 @@ use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
 use std::path::Path;
 
-/// A lower bound for the estimate of how many compressed bytes an upgrade writes to the catalogs.
+/// The minimum for the estimate of how many compressed bytes a major upgrade writes to the catalogs.
 const MIN_CATALOG_WRITE_BYTES: u64 = 4 << 20;
 
 /// The result of an upgrade or of its check.
@@ -151,7 +151,8 @@ fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<UpgradeOutco
 }
 
 /// Calls `change` to upgrade the catalogs, if an upgrade is needed and possible. `change` runs on a thread with a
-/// session's stack size, because that size was enough to process the stored object definitions when they were created.
+/// session's stack size, because the stored object definitions were created in a session, so that size is known to be
+/// enough for them.
 fn try_upgrade(
     to: PostgresVersion,
     prepared: &[String],

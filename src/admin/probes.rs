@@ -3,7 +3,8 @@
 use crate::instance::health::{InstanceStatus, Probe, ProbeFailure};
 use redoubt_session::cluster::Role;
 
-/// Checks that an instance can currently perform its role, and that this is the role that the probe asks for.
+/// Evaluates a health probe: checks that the instance can currently perform its role, and that it has the role that the
+/// probe asks for.
 pub(super) fn evaluate_probe(status: &InstanceStatus, probe: Probe) -> Result<(), ProbeFailure> {
     match (&status.writer, probe) {
         _ if status.is_volume_closed => Err(ProbeFailure::VolumeClosed),

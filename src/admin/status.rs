@@ -17,7 +17,7 @@ use redoubt_session::cluster::Member;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-/// The members' reports in the JSON output of `redoubt ctl status --json`.
+/// The JSON output of `redoubt ctl status --json`, which contains each cluster member's report.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Status {
     pub(crate) mode: TopologyKind,

@@ -33,7 +33,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The outcome of an upgrade.
 pub(crate) struct UpgradeReport {
     pub(crate) version: String,
-    /// The registered instances that did not respond. Any that is merely unreachable still runs the old binary.
+    /// The registered instances that did not respond. If such an instance is running but unreachable, it still runs the
+    /// old binary.
     pub(crate) unresponsive_instances: Vec<u16>,
 }
 
@@ -84,9 +85,9 @@ pub(crate) fn check_installed_binary() -> Result<String> {
     dry_run::run().map(|()| version)
 }
 
-/// Upgrades the storage nodes, then the readers, then the writer, each before its supervisor. Stops at the first member
-/// that does not come back. Members complete a requested restart on their own, so this command can be killed at any
-/// point and repeated.
+/// Upgrades the storage nodes, then the readers, then the writer. Each member is upgraded before its supervisor. Stops
+/// at the first member that does not come back. Members complete a requested restart on their own, so this command can
+/// be killed at any point and repeated.
 pub(crate) fn run(dir: &Path, on_event: &dyn Fn(Event<'_>) -> Result<()>) -> Result<UpgradeReport> {
     let (directory, upgrade) = (DataDirectory::read(dir)?, RollingUpgrade { dir, on_event });
     if directory.is_standby() {
@@ -338,8 +339,9 @@ impl RollingUpgrade<'_> {
         ))
     }
 
-    /// Waits until instance `old` has finished starting, and returns all members. `not` is the run ID of a process that
-    /// is being replaced, whose status is ignored. If the cluster has paused, all instances count as upgraded.
+    /// Waits until instance `old` has finished starting, and returns all members. Any status from the process whose run
+    /// ID is `not` is ignored, because that process is being replaced. If the cluster has paused, all instances count
+    /// as upgraded.
     fn wait_for_role(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
         let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
         let is_settled =

@@ -227,7 +227,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     Ok(())
 }
 
-/// Resumes archiving for a stopped cluster, at its last archive location. Nothing is expired in the meantime.
+/// Resumes archiving for a stopped cluster, at its last archive location. This archiver deletes no expired objects.
 pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
     let noted = location::last_archive_folder(directory).ok_or("the cluster has no archive")?;
     let location = &*Location::parse(&noted, Path::new(""))?.parent().to_string();

@@ -31,7 +31,8 @@ pub(crate) struct BacktrackReport {
     pub(crate) undo_lsn: Lsn,
 }
 
-/// Backtracks a cluster whose instances are stopped. `stop` indicates whether they will restart afterwards.
+/// Backtracks a cluster whose instances are stopped. `stop` says why they were stopped, and so whether they will
+/// restart afterwards.
 pub(crate) fn run(
     place: &str,
     target: &RecoveryTarget,

@@ -1,5 +1,5 @@
-//! The last step of every command that creates or rewinds a volume: opens the result as a start would, and marks
-//! replication slots and subscriptions to show that the history has branched (`docs/decisions/0066-branches.md`).
+//! The last step of every command that creates or rewinds a volume. It opens the volume as a server start would, and
+//! marks replication slots and subscriptions to show that the history has branched (`docs/decisions/0066-branches.md`).
 
 use crate::error::{Context, Result};
 use crate::instance::server::open_engine;
@@ -18,7 +18,8 @@ use std::sync::Arc;
 /// The state of the cluster that a volume was copied from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SourceState {
-    /// The volume is not a copy. If it was backtracked, its control page already records that.
+    /// The volume is the original, not a restored or cloned copy. If it was backtracked, its control page already
+    /// records that.
     SameVolume,
     /// The source cluster was shut down cleanly at this LSN, and the new volume replaces it.
     Replaced(Lsn),

@@ -32,8 +32,8 @@ use std::{fs, thread};
 
 pub(crate) use crate::datadir::origin::ORIGIN_DIR;
 
-/// The signal file that requests a clone to detach. While it exists, the writer copies the pages shared with the parent
-/// into the clone's volume. It contains the error of the last failed attempt.
+/// The signal file that requests a clone to detach. While the file exists, the writer copies the pages shared with the
+/// parent into the clone's volume. The file contains the error of the last failed attempt.
 const DETACH_SIGNAL_FILE: &str = "detach.signal";
 const DETACH_BATCH_PAGES: usize = 64;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);

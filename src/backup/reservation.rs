@@ -144,7 +144,8 @@ pub(crate) fn check_not_reserved(cluster: &Cluster) -> Result<()> {
 }
 
 /// Fails if an interrupted command had started to create this cluster as a clone. A full restore would mistake the
-/// pages that the clone has written for its own progress, and would skip pages that it still has to write.
+/// pages that the clone has written for pages that it has already restored, and would skip pages that it still has to
+/// write.
 pub(crate) fn check_no_clone_started(dir: &DataDirectory) -> Result<()> {
     match dir.machine().map(|machine| VolumeReservation::read(&machine.open_store()?)).transpose()? {
         Some(VolumeReservation { origin: Some(_), .. }) => {

@@ -1,5 +1,5 @@
-//! Suggestions for mistyped commands. clap compares a word only with the commands at the same level, and so suggests
-//! `restore` for `restart`.
+//! Suggestions for mistyped commands. clap's own suggestions are not enough: it compares a word only with the commands
+//! at the same level, and so suggests `restore` for `restart`.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};

@@ -115,8 +115,8 @@ impl<'a> CommandTarget<'a> {
     }
 }
 
-/// Makes PGDATA the default for `-D`, except in `restore` and `salvage`: PGDATA names an existing cluster, so it is
-/// never their target.
+/// Makes PGDATA the default for `-D`, except in `restore` and `salvage`. PGDATA names an existing cluster, so it is
+/// never the directory that those commands should create.
 fn with_pgdata_default(command: Command) -> Command {
     if ["restore", "salvage"].contains(&command.get_name()) {
         return command;
@@ -140,7 +140,8 @@ fn definition_with_clone_from() -> Command {
 }
 
 /// Moves `stop`, `status` or `reload` in front of the options, since `pg_ctl` also accepts its command after them.
-/// Commands that run a member are never moved, because their processes are recognised by the first word.
+/// Commands that run a cluster member are never moved, because such processes are recognised by the first word of their
+/// command line.
 fn move_command_first(mut words: Vec<OsString>) -> Vec<OsString> {
     let is_one_of =
         |at: usize, known: &[&str]| words.get(at).is_some_and(|word| known.iter().any(|known| word == known));

@@ -58,8 +58,8 @@ fn commands_page(root: Command) -> String {
     )
 }
 
-/// Returns the table rows of the options that several commands share: for each option name, its most common
-/// description.
+/// Returns the table rows for the options that several commands share: for each option name, the description that most
+/// commands give it.
 fn shared_options(root: &Command) -> Vec<[String; 2]> {
     let (mut uses, mut commands) = (BTreeMap::<_, BTreeMap<_, usize>>::new(), vec![root]);
     while let Some(command) = commands.pop() {
@@ -92,7 +92,7 @@ pub(super) fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Co
     command.get_subcommands().filter(|below| !below.is_hide_set())
 }
 
-/// Returns the Markdown section for a command, followed by those for its subcommands.
+/// Returns the Markdown section for a command, followed by the sections for its subcommands.
 fn command_sections(command: &Command, shared: &[[String; 2]]) -> String {
     let name = command.get_bin_name().unwrap_or(command.get_name());
     let about = help_sentence(command.get_long_about().or(command.get_about()));

@@ -202,8 +202,8 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     branch::check_config_files(&directory)
 }
 
-/// Resolves the recovery target and flushes the archive at `from` before it is read. Returns `None` if the cluster
-/// being joined already has its volume and that is not an error.
+/// Resolves the recovery target, and makes the archiver of `from` archive its latest commits before the archive is
+/// read. Returns `None` if the cluster being joined already has its volume and that is not an error.
 fn resolve_target_and_flush(
     from: &str,
     target: TargetArguments,

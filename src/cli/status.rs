@@ -17,7 +17,8 @@ use std::process::ExitCode;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// The exit code when no server is running. This and the next code are the same as those of `pg_ctl status`.
+/// The exit code when no server is running. This code and the one defined next are the same as those of `pg_ctl
+/// status`.
 const EXIT_NOT_RUNNING: u8 = 3;
 pub(super) const EXIT_STATUS_UNKNOWN: u8 = 4;
 
@@ -66,8 +67,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode> {
     Ok(if diagnosis.running { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_RUNNING) })
 }
 
-/// Runs `redoubt ctl status`. It fails if an embedded server or a standby does not respond, which scripts rely on to
-/// wait for one.
+/// Runs `redoubt ctl status`. It fails if an embedded server or a standby does not respond. Scripts rely on that
+/// failure to wait until the server is up.
 pub(super) fn run_ctl(arguments: &Arguments) -> Result<()> {
     Topology::detect(&arguments.place.directory)?;
     let diagnosis = arguments.diagnose()?;

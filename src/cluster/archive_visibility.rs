@@ -1,8 +1,8 @@
 //! Checks that this machine sees the same archive that the writer writes to. The same path may be a different disk on
 //! each machine.
 //!
-//! The check looks for the writer's newest object, whose name contains an LSN, an epoch and a time that no other
-//! archive has.
+//! The check looks for the writer's newest archive object. Its name contains an LSN, an epoch and a time, so no other
+//! archive has an object of that name.
 
 use super::{Command, Recipient};
 use crate::backup::archiving::ArchiverSocketRequest;

@@ -1,5 +1,6 @@
-//! The requests with which a reader warms its caches. Before a switchover and at its first start, it asks the writer
-//! for its list of cached pages. After an absence, it asks which pages have changed.
+//! The requests with which a reader warms its caches. Before a switchover and at its first start, the reader asks the
+//! writer for the writer's list of cached pages. After it has been stopped for a while, it asks which pages have
+//! changed.
 //!
 //! This is only an optimisation: after any failure or timeout, the reader just has colder caches.
 
@@ -145,7 +146,7 @@ pub(super) fn handle_warm_request(state: &Arc<InstanceState>, mut asker: UnixStr
     });
 }
 
-/// Makes a reader warm its caches. The router chooses the reader unless one is given. Returns its ID.
+/// Makes a reader warm its caches, and returns the reader's ID. The router chooses the reader unless one is given.
 pub(super) fn warm_reader(directory: &Path, reader: Option<u16>) -> io::Result<u16> {
     let (link, (mut ours, theirs), mut id) = (RouterLink::connect(directory)?, UnixStream::pair()?, [0; 2]);
     link.send(&Request::Warm { reader }, &[theirs.into()])?;

@@ -1,5 +1,6 @@
 //! The writer's side of the replication streams to readers. One thread encodes newly durable records, once for all
-//! readers, and holds back the read floor and vacuum for them. None of this is on the commit path.
+//! readers, and holds back the read floor and vacuum so that the readers keep the data they need. None of this is on
+//! the commit path.
 
 use super::cache_warming;
 use super::link::Request;
@@ -31,8 +32,8 @@ const MAX_FRAME_INTERVAL: Duration = Duration::from_millis(100);
 /// How many bytes of recent log records the writer keeps in memory for sending to readers. Older records are read from
 /// the storage nodes.
 const BUFFERED_LOG_BYTES: usize = 64 << 20;
-/// The maximum lag of a reader, in bytes of log. It is limited because a lagging reader uses the writer's memory. The
-/// lag is also limited to an eighth of the storage nodes' log size.
+/// The maximum lag of a reader, in bytes of log. There is a limit because the writer keeps a lagging reader's log in
+/// memory. The lag is also limited to an eighth of the storage nodes' log size.
 const MAX_LAG_BYTES: u64 = 256 << 20;
 
 /// An event for the thread that streams the log to readers. Each reader is identified by its run ID, a random ID of its
@@ -56,8 +57,8 @@ impl Wake for DurableWaker {
     }
 }
 
-/// The writer's source of log records for its readers. From its creation until streaming starts, it makes the storage
-/// nodes retain all the log that they have.
+/// The writer's source of log records for its readers. From when it is created until streaming starts, it makes the
+/// storage nodes retain all the log that they have.
 pub(super) struct LogSource {
     pub(super) volume: Volume,
     follower: LogFollower,
@@ -88,7 +89,8 @@ impl LogSource {
     }
 }
 
-/// The stream to one reader. Frames are queued until the reader has reported its position.
+/// The replication stream to one reader. Frames (batches of log records) are queued until the reader has reported its
+/// position.
 struct ReaderStream {
     queue: mpsc::Sender<Arc<Vec<u8>>>,
     unsent_frames: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
@@ -135,8 +137,8 @@ struct LogStreamer {
     last_sent_at: Instant,
 }
 
-/// Starts streaming to readers. Must be called before any transaction commits. `readers` are those that followed the
-/// previous writer.
+/// Starts streaming the log to readers. Must be called before any transaction commits. `readers` are the run IDs of the
+/// readers that followed the previous writer.
 pub(super) fn start(
     state: &Arc<InstanceState>,
     log: LogSource,

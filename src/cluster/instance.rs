@@ -48,7 +48,7 @@ pub(crate) struct Options {
     pub(crate) directory: PathBuf,
     pub(crate) id: Option<u16>,
     pub(crate) settings: Vec<String>,
-    /// Whether the instance stops when standard input is closed.
+    /// Whether the instance runs under a supervisor, and so stops when its standard input is closed.
     pub(crate) is_supervised: bool,
 }
 

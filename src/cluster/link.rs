@@ -41,8 +41,8 @@ pub(super) enum Request {
     Heartbeat(Heartbeat),
     /// The response to [`RouterMessage::Offer`]: the instance can accept clients.
     Ready,
-    /// The response to a [`RouterMessage::Drain`] for all connections, sent once the instance has no client connections
-    /// left.
+    /// The response to a [`RouterMessage::Drain`] that applies to all connections. It is sent once the instance has no
+    /// client connections left.
     Drained,
     /// Reports that the writer has stopped streaming to the reader with this run ID.
     Evict {
@@ -56,7 +56,7 @@ pub(super) enum Request {
     /// Hands over a session from an instance that is stepping down. Carries the client's socket and a file with the
     /// serialised session.
     Session,
-    /// Passes a socket on to a reader. The reader receives query fragments to execute over that socket.
+    /// Passes the attached socket on to a reader, which then receives query fragments to execute over that socket.
     Tasks {
         reader: u64,
     },
@@ -124,7 +124,8 @@ pub(super) enum RouterMessage {
     Release {
         reader: u64,
     },
-    /// Gives a reader the socket of a [`Request::Tasks`], over which it receives query fragments to execute.
+    /// Gives a reader the socket attached to a [`Request::Tasks`]. The reader receives query fragments to execute over
+    /// that socket.
     Tasks,
     /// Makes a reader warm its caches, and respond on the attached socket. See [`Request::Warm`].
     Warm,
@@ -138,8 +139,8 @@ pub(super) enum RouterMessage {
         /// The ID of the router that proxies the connection, if the client connected to another machine.
         router: Option<u16>,
     },
-    /// Makes the instance close client connections once they are between transactions. It applies to those proxied by
-    /// `router`, or to all for `None`.
+    /// Makes the instance close client connections once they are between transactions. It applies to the connections
+    /// proxied by `router`, or to all connections if `router` is `None`.
     Drain {
         router: Option<u16>,
     },
@@ -149,8 +150,8 @@ pub(super) enum RouterMessage {
     },
     Reload,
     Promoted(Member),
-    /// The response to [`Request::Dial`]. If `is_local`, the socket is on this machine and the caller connects to it
-    /// directly.
+    /// The response to [`Request::Dial`]. If `is_local`, the requested socket is on this machine, and the caller
+    /// connects to it directly.
     Dialed {
         is_local: bool,
     },

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a command waits for an instance's report on the sessions that it resumed. No report appears while the
 /// metadata store rejects writes.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(120);
-/// The delay before retrying a failed write of the report on resumed sessions.
+/// The delay before retrying a failed write of the report that says which handed-over sessions were resumed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
@@ -34,8 +34,8 @@ enum ManifestEntry {
         for_epoch: u64,
         manifest: HandoverManifest,
     },
-    /// The list of sessions has been taken by the process with this run ID. Only one process may take it, because a
-    /// second could not know which locks the first has granted.
+    /// The list of sessions has been taken by the process with this run ID. Only one process may take the list, because
+    /// a second process could not know which of the sessions' locks the first has granted.
     Taken {
         run: u64,
     },
@@ -111,8 +111,8 @@ fn try_take(dir: &Path, state: &Arc<InstanceState>, role: Role) -> Result<()> {
     Ok(())
 }
 
-/// Returns the volume epoch. On a writer this is the epoch in which it opened the volume, even if it has since been
-/// replaced. Other instances read the newest epoch from the metadata store.
+/// Returns the volume epoch. On a writer this is the epoch in which it opened the volume, even if another writer has
+/// since replaced it. Other instances read the newest epoch from the metadata store.
 fn volume_epoch(store: &dyn MetadataStore, state: &InstanceState) -> Result<u64> {
     Ok(match state.writer_volume.get() {
         Some(volume) => volume.volume_epoch().get(),

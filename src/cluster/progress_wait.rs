@@ -81,12 +81,13 @@ pub(crate) fn heartbeat_progress(member: &Member) -> ProgressMark {
     (member.run, member.at_us.cast_unsigned())
 }
 
-/// Returns the progress mark of an instance that has no role yet.
+/// Returns a value that changes while an instance that has no role yet is making progress.
 pub(crate) fn starting_instance_progress(members: &[Member]) -> Option<ProgressMark> {
     members.iter().find(|member| member.role == Role::Starting).map(heartbeat_progress)
 }
 
-/// Returns a fresh progress mark for a process that has just responded.
+/// Returns a progress mark that differs from earlier ones, so that a process that has just responded counts as making
+/// progress.
 pub(crate) fn fresh_progress_mark(run: u64) -> ProgressMark {
     (run, redoubt_session::cluster::now_us().cast_unsigned())
 }

@@ -1,7 +1,7 @@
 //! Re-executes the process without disconnecting its clients.
 //!
-//! The sockets and their description survive `exec` as file descriptors in flight on a socket, which becomes the new
-//! program's standard input. New clients wait in the listeners' backlog in the meantime.
+//! The client sockets and a serialised description of them survive `exec` as unread messages on a Unix socket, which
+//! becomes the new program's standard input. New clients wait in the listeners' backlog in the meantime.
 
 use super::router_client::{read_and_zero_file, to_memory_file};
 use crate::datadir::requests::{self, RequestConnection};
@@ -44,7 +44,8 @@ pub(crate) struct ReservedSessions(InheritedSessions, ConnectionHost);
 #[derive(Default)]
 pub(crate) struct HandoverFiles(Vec<Option<OwnedFd>>);
 
-/// The index of one of the [`HandoverFiles`], for use in the serialised description.
+/// The index of one of the [`HandoverFiles`]. It stands for that file in the serialised state that is passed across
+/// `exec`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FileIndex(usize);
 
@@ -80,7 +81,7 @@ impl HandoverFiles {
         program::re_exec_with_stdin(send_files(head.iter().chain(self.0.iter().flatten()))?.into())
     }
 
-    /// Receives the description and the files passed across `exec`, if there are any.
+    /// Receives the serialised state and the file descriptors passed across `exec`, if there are any.
     pub(crate) fn inherit<T: DeserializeOwned>() -> Result<Option<(T, Self)>> {
         if !program::is_restarted() || net::sockopt::socket_type(io::stdin()) != Ok(SocketType::SEQPACKET) {
             return Ok(None);
@@ -161,8 +162,8 @@ pub(crate) fn fetch_report(home: &Path) -> Option<HandoverReport> {
     RequestConnection::open(home, SESSION_REPORT_SOCKET).ok()?.request(&(), None).ok()?
 }
 
-/// Detaches all sessions from a server so that they can be handed over. Each is detached once its transaction has
-/// ended.
+/// Detaches all sessions from a server so that they can be handed over. Each session is detached once its transaction
+/// has ended.
 pub(crate) async fn take_sessions(host: &ConnectionHost) -> HandedOverSessions {
     host.hand_over(Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64))
         .await

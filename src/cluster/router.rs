@@ -56,8 +56,8 @@ struct LocalConnection {
     /// The run ID of the writer whose replication stream the instance was last given.
     followed_writer_run_id: Option<u64>,
     has_pending_client_offer: bool,
-    /// The index of the client endpoint at which this instance's sessions wait for their next instance. Set once the
-    /// instance steps down.
+    /// The index of the client endpoint at which this instance's sessions wait to be resumed by another instance, or by
+    /// this one after its restart. Set once the instance steps down.
     session_endpoint_index: Option<usize>,
     /// For a pending switchover requested on this connection: the time of the request, and the run ID of the writer at
     /// that time.
@@ -191,7 +191,7 @@ impl BoundRouter {
         Ok(Self { addresses: ClientEndpoint::bind_all(start, settings)?, scaler })
     }
 
-    /// Returns the shared set of instances that should be running, if autoscaling is enabled.
+    /// If autoscaling is enabled, returns a shared handle to the set of instances that should be running.
     pub(crate) fn desired_instances(&self) -> Option<DesiredInstances> {
         self.scaler.as_ref().map(|scaler| scaler.desired_instances.clone())
     }

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::Thread;
 
-/// The minimum time between giving a reader its last client and stopping it. After this time, that client is sure to be
-/// counted in the reader's heartbeats.
+/// The minimum time between assigning a reader its last client and stopping the reader. After this time, that client is
+/// sure to be counted in the reader's heartbeats.
 const MIN_DRAIN_MS: u64 = 2000;
 
 /// How long before a scheduled job is due the cluster starts a writer, or keeps its writer running.
@@ -36,13 +36,13 @@ pub(super) struct Scaler {
     scale_down_after_ms: u64,
     /// When the cluster last had a client, by the router's clock.
     last_used_ms: u64,
-    /// When the cluster last had a client, by the wall clock that heartbeats use.
+    /// When the cluster last had a client, by the wall clock that heartbeats use, in microseconds.
     last_used_us: i64,
     /// When the next scheduled job is due, as last reported by a writer.
     pub(super) next_job_us: Option<i64>,
     /// The wall-clock time at which the scaler last ran.
     last_step_us: i64,
-    /// The last time at which the number of connections required all running readers.
+    /// The last time at which there were enough client connections to need every running reader.
     all_readers_needed_ms: u64,
     /// The ID of the reader that will stop once its clients have left, and the time at which it stopped getting new
     /// clients.

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 const STANDBY_SOCKET: &str = "standby";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The file that records the name of the archive folder that the standby started from.
+/// The file that records the name of the primary's archive folder that the standby was created from.
 const PRIMARY_VOLUME_FILE: &str = "primary_volume";
 
 #[derive(Serialize, Deserialize)]
@@ -55,7 +55,7 @@ pub(crate) struct StandbyStatus {
     pub(crate) lag_ms: u64,
     pub(crate) archive: String,
     pub(crate) received_lsn: String,
-    /// The time, by the primary's clock, before which the standby has received every commit.
+    /// A time, by the primary's clock, such that the standby has received every commit made before it.
     pub(crate) complete_at: Option<String>,
     pub(crate) error: Option<String>,
 }

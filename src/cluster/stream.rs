@@ -10,7 +10,7 @@ use std::io::{self, Read};
 /// up to `vdl`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ToReader {
-    /// The starting point of a new reader, with the LSN of each protection group's last record.
+    /// Tells a new reader where its stream starts, including the LSN of each protection group's last record.
     Begin {
         vdl: u64,
         outcomes: TxnOutcomes,
@@ -19,21 +19,21 @@ pub(super) enum ToReader {
         /// [`crate::instance::caches::WriterCacheInfo::lineage_id`]. Release 0.4.0 does not send it.
         lineage: Option<u64>,
     },
-    /// Carries the last log records of previous writers, which they did not send before they stopped. It includes no
-    /// transaction outcomes.
+    /// A message that carries the last log records of previous writers, which those writers did not send before they
+    /// stopped. It includes no transaction outcomes.
     Bridge { vdl: u64, lineage: Option<u64> },
     Frame {
         vdl: u64,
         outcomes: TxnOutcomes,
         sent_us: i64,
-        /// The oldest snapshot LSN that is safe from vacuum in this frame: its records remove no row version that is
-        /// visible to a snapshot at or after this LSN.
+        /// The oldest snapshot LSN that is safe from the vacuum records in this frame: the frame removes no row version
+        /// that is visible to a snapshot at or after this LSN.
         horizon: u64,
     },
-    /// The response to the reader's sync request with this sequence number. It confirms that every commit acknowledged
-    /// before that request has been sent.
+    /// The response to the reader's sync request with this sequence number. It confirms that the writer has sent the
+    /// reader every commit acknowledged before that request.
     Answer(u64),
-    /// Carries the list of the pages in the writer's cache, instead of log records.
+    /// A message that carries the list of the pages in the writer's cache, instead of log records.
     Pages,
     /// Carries a list of changed pages instead of log records: for each, its ID and the LSN of its last record, as two
     /// u64. `are_known` is false if the log needed to build the list is no longer available.

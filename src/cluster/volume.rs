@@ -95,8 +95,8 @@ impl PageVolume for ReaderVolume {
     }
 }
 
-/// The [`Durability`] of a cluster instance. A writer's responses wait until the volume is durable, and are sent only
-/// while its lease is valid.
+/// The [`Durability`] of a cluster instance. On a writer, responses to clients wait until the log is durable, and are
+/// sent only while the writer's lease is valid.
 pub(super) struct LeasedDurability {
     pub(super) state: Arc<InstanceState>,
     pub(super) commits: OnceLock<GroupCommit>,

@@ -105,7 +105,7 @@ fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
 }
 
 /// Migrates the object definitions in the catalogs to the current format. It runs on a thread with a session's stack
-/// size, because that size was enough to process the definitions when they were created.
+/// size, because the definitions were created in a session, so that size is known to be enough for them.
 fn migrate_catalogs(instance: &Arc<Instance>) -> Result<()> {
     let (instance, thread) =
         (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));

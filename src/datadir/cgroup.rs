@@ -1,5 +1,5 @@
-//! Reads `memory.high` of cgroup v2 (systemd's `MemoryHigh=`). The kernel throttles a process above it, so it limits
-//! the cache sizes just as `memory.max` does.
+//! Reads `memory.high` of cgroup v2 (systemd's `MemoryHigh=`). The kernel throttles a process that uses more, so the
+//! caches are sized to stay below it, just as for `memory.max`.
 
 use std::fs;
 use std::path::Path;

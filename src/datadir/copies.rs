@@ -1,6 +1,6 @@
-//! The number of copies that a new volume gets. On a single machine it is stored in a file in the data directory, which
-//! a standby keeps until it is promoted. In a multi-machine cluster it is in the registry. For an existing volume, its
-//! segments determine the number.
+//! The number of copies of the data that a new volume gets. On a single machine the number is stored in a file in the
+//! data directory, which a standby keeps until it is promoted. In a multi-machine cluster it is in the registry of
+//! members. For an existing volume, its segments determine the number.
 
 use crate::datadir::directory;
 use crate::datadir::joining::Machine;

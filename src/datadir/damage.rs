@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const DAMAGE_FILE: &str = "damage.json";
 const LOCK_FILE: &str = "damage.lock";
 const DAMAGE_KEY: &str = "instances/damage";
-/// The maximum number of entries in the damage record. One additional entry represents all further damage.
+/// The maximum number of entries in the damage record. Damage beyond that limit is summarised in one additional entry.
 const MAX_ENTRIES: usize = 100;
 /// The maximum number of pages with differing copies that are listed individually.
 const MAX_DIFFERING_PAGES: usize = 1000;
@@ -44,7 +44,7 @@ pub(crate) struct Damage {
 #[serde(default)]
 pub(crate) struct DifferingPages {
     pub(crate) pages: BTreeSet<u64>,
-    /// A range that covers the differing pages that did not fit in the list.
+    /// A page range that covers all the pages with differing copies that did not fit in the list.
     more_within: Option<Range<u64>>,
 }
 
@@ -117,7 +117,7 @@ impl DifferingPages {
     }
 
     /// Removes the pages in the range `equal`, whose copies were found to be equal. Pages are compared in ascending
-    /// order, so the range of unlisted pages shrinks from its low end.
+    /// order, so the range that covers the differing pages beyond the list's limit shrinks from its low end.
     pub(crate) fn remove(&mut self, equal: &Range<u64>) {
         self.pages.retain(|page| !equal.contains(page));
         if let Some(more) = self.more_within.take_if(|more| equal.contains(&more.start)) {

@@ -247,7 +247,7 @@ pub fn finish_initialization(dir: &Path, mode: Mode) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Updates the version file of an older-format cluster to the current format, before anything is written that an older
+/// Updates the version file of an older-format cluster to the current format. This must precede any write that an older
 /// server would overlook. Files of older formats are valid in the current one without conversion.
 pub fn upgrade_version_file(dir: &Path) -> Result<()> {
     let Some(mode) = Mode::detect(dir) else { return Ok(()) };

@@ -43,8 +43,8 @@ pub(crate) fn new_volume_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result
     local_node_disk_bytes(dir, packed_bytes, u64::MAX)
 }
 
-/// Estimates the disk space that the storage nodes need to write, to their existing volume, pages that compress to
-/// `packed_bytes`.
+/// Estimates the disk space that the storage nodes need in order to write pages to their existing volume.
+/// `packed_bytes` is the pages' compressed size.
 pub(crate) fn page_write_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
     local_node_disk_bytes(dir, packed_bytes, packed_bytes)
 }

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// The metadata key whose value identifies the data directory in which the node addresses were published. Used in a
-/// single-machine cluster, to detect that the directory has been copied.
+/// The metadata key whose value identifies the data directory in which the node addresses were published. A
+/// single-machine cluster uses it to detect that its directory has been copied.
 const PUBLISHING_DIR_KEY: &str = "endpoints-home";
 /// How often a storage node checks that the metadata store still has its address.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(1);
@@ -179,7 +179,7 @@ impl AddressDirectory for Endpoints {
     }
 }
 
-/// An address directory with a single storage node address, and the local IP address to connect from.
+/// An address lookup that knows only one storage node's address, and the local IP address to connect from.
 struct SingleAddressDirectory(NodeAddress, IpAddr);
 
 impl AddressDirectory for SingleAddressDirectory {

@@ -1,5 +1,6 @@
-//! Join tokens. A token contains a random secret. While the token is valid, the registry stores the key of the
-//! cluster's certificate authority (CA), encrypted with that secret. On Kubernetes the store's URL serves as the token.
+//! Join tokens. A token contains a random secret. While the token is valid, the registry of members stores the key of
+//! the cluster's certificate authority (CA), encrypted with that secret. On Kubernetes the metadata store's URL serves
+//! as the token.
 
 use crate::datadir::admission;
 use crate::datadir::joining::Machine;
@@ -55,8 +56,8 @@ pub(super) struct TokenGrant {
 #[derive(Serialize, Deserialize)]
 pub(super) struct EncryptedCaKey(String);
 
-/// Issues a join token. A member that joined under an earlier release must supply an existing token as `earlier` the
-/// first time that it issues one.
+/// Issues a join token. The first time that a member which joined under an earlier release issues one, it must supply
+/// an existing token as `earlier`.
 pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -> Result<String> {
     let (identity, mut text) = (machine.identity()?, String::new());
     Registry::update(&machine.open_store()?, |registry| {
@@ -137,7 +138,7 @@ impl JoinToken {
         Ok(BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token)?))
     }
 
-    /// Returns the CA key. Fails if the token has expired or was revoked.
+    /// Returns the key of the cluster's certificate authority. Fails if the token has expired or was revoked.
     pub(super) fn authority_key(&self, registry: &Registry) -> Result<String> {
         let (key, has_expired) = match &self.proof {
             TokenCredential::Access => {

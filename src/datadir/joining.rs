@@ -76,7 +76,8 @@ impl Machine {
         Registry::read(store)
     }
 
-    /// Connects to the metadata store without the local copy, so that nothing is written to the member's directory.
+    /// Connects to the metadata store without mirroring it to the member's local copy, so that nothing is written to
+    /// the member's directory.
     pub(crate) fn connect(&self) -> Result<ClusterStore> {
         let directory = self.directory.clone();
         let stored_user = move || Self::read_stored(&directory).ok()??.etcd.user;
@@ -87,7 +88,8 @@ impl Machine {
         Ok(ClusterStore::new(remote, &self.metadata, self.cluster))
     }
 
-    /// Updates the member's address at startup, since it may have restarted with the same disk at another address.
+    /// Updates the member's address at startup, since the member may have restarted at another address with the same
+    /// disk.
     fn refresh_address(self, advertise: Option<&str>) -> Result<Self> {
         let advertise = advertise.map(String::from).or_else(|| self.advertise.clone());
         let may_stay = advertise == self.advertise && is_local_address(self.address);
@@ -171,8 +173,8 @@ pub(crate) enum MemberKind {
 }
 
 impl JoinOptions {
-    /// Joins the cluster if a token was given and the directory has not joined yet. Returns the directory's member
-    /// description, if it is a member.
+    /// Joins the cluster if a token was given and the directory has not joined yet. Returns the directory's membership
+    /// details, if it is a member.
     pub(crate) fn join_if_needed(&self, dir: &Path, part: MemberKind) -> Result<Option<Machine>> {
         // Skip resolving a URL that names the member's own store, which may have to be rebuilt from this very
         // directory.
@@ -264,7 +266,7 @@ fn is_local_address(address: IpAddr) -> bool {
 }
 
 /// Picks the address at which other machines should reach this one. A machine's own name often resolves to a loopback
-/// address. That is accepted only if the metadata store's URL shows that the whole cluster is on this machine.
+/// address, which is accepted only if the metadata store's URL shows that the whole cluster is on this machine.
 fn choose_advertised_address(
     servers: &[String],
     sources_towards: impl Fn(&str) -> Vec<IpAddr>,

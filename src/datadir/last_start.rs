@@ -30,12 +30,12 @@ pub(crate) struct LastStart {
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StartOption {
-    /// The name of the setting that the option sets, or else its flag.
+    /// The name of the setting that the option sets. For an option that sets none, its command-line flag.
     name: String,
     /// The option as shell text, with any value that may be secret hidden.
     text: String,
-    /// Whether the option overrode a different value in the configuration files. That value applies again if the option
-    /// is omitted.
+    /// Whether the option overrode a different value in the configuration files. The files' value applies again if a
+    /// later start omits the option.
     #[serde(default)]
     overrides_file: bool,
 }
@@ -105,7 +105,7 @@ impl LastStart {
         }
     }
 
-    /// Clears the warning about omitted options, and returns those options.
+    /// Clears the stored warning about options that the last start omitted, and returns those options.
     pub(crate) fn clear_omitted_options(dir: &Path) -> Result<Vec<StartOption>> {
         let mut last = Self::read(dir).unwrap_or_default();
         let dropped = std::mem::take(&mut last.dropped);

@@ -67,7 +67,7 @@ pub struct Cluster {
     pub(crate) directory: PathBuf,
     /// The cluster's storage nodes.
     pub nodes: Vec<NodeEntry>,
-    /// This directory's entry as a member of a multi-machine cluster. `None` if all members run in this directory.
+    /// This directory's membership details in a multi-machine cluster. `None` if all members run in this directory.
     pub(crate) machine: Option<Machine>,
 }
 

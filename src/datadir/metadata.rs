@@ -113,7 +113,7 @@ impl ClusterStore {
         Self { remote: Arc::new(remote), url: url.into(), cluster, registry_checked_at: Arc::default() }
     }
 
-    /// Checks that the metadata store accepts writes. Unlike [`check_writable`], it adds nothing to the store's
+    /// Checks that the metadata store accepts writes. Unlike [`check_writable`], it adds no revision to the store's
     /// history.
     pub(crate) fn probe_writable(&self) -> Result<(), MetadataError> {
         self.check_registry(true).and_then(|()| self.remote.check_writable())

@@ -19,7 +19,8 @@ pub(crate) struct ServerOptions {
     pub(crate) settings: Vec<String>,
     /// The segment size in pages. Only for a new volume.
     pub(crate) segment_pages: Option<u64>,
-    /// The number of copies of a new volume. For an existing volume, it must match.
+    /// The number of copies of the data that a new volume gets. For an existing volume, this must match the number that
+    /// it has.
     pub(crate) copies: Option<CopyCount>,
     /// The PostgreSQL version of a new volume. For an existing volume, it must match.
     pub(crate) postgres_version: Option<PostgresVersion>,

@@ -1,4 +1,5 @@
-//! The origin: the subdirectory from which a clone or a standby reads the pages that it has not modified.
+//! The origin: the subdirectory of a clone or a standby that provides the pages which it has not modified since it was
+//! created from an archive.
 
 use redoubt_archive::Origin;
 use std::path::Path;

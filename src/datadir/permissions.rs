@@ -15,7 +15,8 @@ pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
 }
 
 /// Denies other users access to a data directory, and sets the umask for all files that this process and its children
-/// create. Earlier releases left the directory open, so loose permissions are corrected rather than rejected.
+/// create. Earlier releases left the directory accessible to others, so loose permissions are corrected rather than
+/// rejected.
 pub(crate) fn restrict_permissions(dir: &Path) {
     let mode = fs::metadata(dir).map_or(0o700, |found| found.permissions().mode() & 0o777);
     umask(Mode::from_raw_mode(if mode == 0o750 { 0o027 } else { 0o077 }));

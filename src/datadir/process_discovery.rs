@@ -142,8 +142,9 @@ impl Process {
     }
 }
 
-/// Returns whether a file descriptor is writable or locked. An open descriptor alone does not identify a cluster
-/// member, because other programs, such as backup tools, also have a `start` command and may read the file.
+/// Returns whether a file descriptor is writable or locked. Having the file open is not enough to identify a process as
+/// a cluster member: other programs, such as backup tools, may read the file and also have `start` on their command
+/// line.
 fn is_writable_or_locked(descriptor: &Path) -> bool {
     let details = descriptor.with_file_name("../fdinfo").join(descriptor.file_name().unwrap_or_default());
     descriptor.symlink_metadata().is_ok_and(|link| !link.permissions().readonly())
@@ -159,7 +160,8 @@ fn start_ticks(pid: Pid) -> Option<u64> {
     started.parse().ok().filter(|_| state != "Z" || threads != "1")
 }
 
-/// Returns the directory and its members' subdirectories. Any other subdirectory may belong to another cluster.
+/// Returns the directory and its members' subdirectories. Other subdirectories are left out, because they may belong to
+/// another cluster.
 pub(crate) fn member_dirs(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let is_own = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();

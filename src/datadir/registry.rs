@@ -20,7 +20,7 @@ pub(crate) struct Registry {
     pub(crate) segment_pages: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) copies: Option<usize>,
-    /// The PostgreSQL version to create the volume with. After that, the volume records its own version.
+    /// The PostgreSQL version to create the volume with. Once the volume exists, it records its own version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) postgres_version: Option<u32>,
     pub(crate) nodes: Vec<NodeEntry>,

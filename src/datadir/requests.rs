@@ -25,7 +25,7 @@ pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REQUEST_BYTES: u64 = 1 << 20;
 
-/// One end of a connection, which carries one request and its response.
+/// One end of a connection to a request socket. The connection carries one request and its response.
 pub(crate) struct RequestConnection {
     stream: UnixStream,
     /// Opens another connection to the same process, for a ping.

@@ -19,7 +19,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 
-/// The buffer pool size per capacity unit. That is half of the unit's memory; the rest is for sessions.
+/// The buffer pool's size per capacity unit. It is half of the memory that a capacity unit stands for; the rest is for
+/// sessions.
 const POOL_BYTES_PER_CAPACITY_UNIT: f64 = (1 << 30) as f64;
 
 /// Loads the settings (defaults, then the configuration files, then the command line) and the client authentication
@@ -338,7 +339,8 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
     Ok(ShardOptions { log_bytes, coalesce_threshold_chunks, scrub_period_ticks, ..defaults })
 }
 
-/// Gives the shard caches of a node on a dedicated machine 1/32 of the memory: half for pages, and half for log blocks.
+/// For a storage node on a dedicated machine, gives its shards' caches 1/32 of the machine's memory: half for pages,
+/// and half for log blocks.
 pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
     /// The size of a block of log records in the cache, including its share of the index.
     const LOG_BLOCK_BYTES: usize = 32 << 10;

@@ -31,7 +31,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-/// The archive settings. A failover must not change them, so they are shared even when given on a command line.
+/// The archive settings. A failover must not change them, so they are shared across the cluster even when given on one
+/// instance's command line.
 pub(crate) const ARCHIVE_SETTINGS: [Parameter; 11] = [
     Parameter::ArchiveMode,
     Parameter::ArchiveLocation,
@@ -106,12 +107,12 @@ impl std::fmt::Display for Difference {
 /// Synchronises one directory's files with the cluster-wide configuration.
 pub(crate) struct SharedConfig {
     start: ServerOptions,
-    /// The member and its metadata store, in a multi-machine cluster.
+    /// This directory's membership details and the cluster's metadata store, in a multi-machine cluster.
     member: Option<(Machine, Arc<dyn MetadataStore>)>,
 }
 
-/// Fails if a new member's encryption differs from the cluster's. The first member determines the cluster's encryption,
-/// and also stores the default access rules.
+/// Fails if a new member's encryption settings differ from the cluster's. The first member to join determines the
+/// cluster's encryption, and also stores the default access rules.
 pub(crate) fn check_new_member_encryption(store: &dyn MetadataStore) -> Result<()> {
     let own = new_dir_encryption_value()?;
     let is_new = !Placement::volume_exists(store)?;
@@ -309,8 +310,8 @@ impl SharedConfig {
         self.reconcile(Some(&stored), SyncScope::Receive).map(drop)
     }
 
-    /// Merges the local replica of the configuration into the metadata store, and applies `change` to the result. No
-    /// lock is held meanwhile, because the store may hang.
+    /// Merges this directory's copy of the configuration into the metadata store, and applies `change` to the result.
+    /// No lock is held meanwhile, because the store may hang.
     fn merge_into_store(&self, change: impl Fn(&mut ConfigRecord)) -> Result<ConfigRecord> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         let Some((_, store)) = &self.member else { return Ok(known) };
@@ -320,8 +321,9 @@ impl SharedConfig {
         })
     }
 
-    /// Reconciles the local configuration files with the cluster's configuration. The files are saved before the local
-    /// replica. After a crash between the two, the same changes are received again, and the files already match them.
+    /// Reconciles the local configuration files with the cluster's configuration. The files are saved first, and then
+    /// the directory's copy of the cluster's configuration. After a crash between the two, the same changes are
+    /// received again, and the files already match them.
     fn reconcile(&self, stored: Option<&ConfigRecord>, scope: SyncScope) -> Result<ConfigRecord> {
         let (dir, _lock) = (&self.start.directory, self.lock()?);
         let before = read_replica(dir)?;
@@ -405,8 +407,9 @@ impl SharedConfig {
         if is_changed { file.save() } else { Ok(()) }
     }
 
-    /// Records this member's encryption in the shared configuration. The cluster counts as encrypted if any member is.
-    /// Its master key is the one that any member most recently rotated to.
+    /// Records in the shared configuration whether this member is encrypted, and with which master key. The cluster
+    /// counts as encrypted if any member is. The cluster's master key is the one that any member most recently rotated
+    /// to.
     fn record_encryption(&self, replica: &mut Replica) -> Result<()> {
         let own = self.local_encryption_value()?;
         replica.record.set_unless_newer(
@@ -424,8 +427,8 @@ impl SharedConfig {
         Ok(())
     }
 
-    /// Records the archive settings on this instance's command line. The first instance to give a setting shares it,
-    /// and only that instance can change or withdraw it.
+    /// Records the archive settings given on this instance's command line. The first instance to give a setting shares
+    /// it with the cluster, and only that instance can change or withdraw it.
     fn record_archive_arguments(&self, replica: &mut Replica) {
         let (names, author) =
             (ARCHIVE_SETTINGS.map(|parameter| parameter.definition().name), self.change_author());

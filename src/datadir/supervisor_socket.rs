@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 pub(crate) const SUPERVISOR_SOCKET: &str = "owner";
-/// The file that a command locks while it has exclusive use of the volume. A server starts only when it is unlocked.
+/// The file that a command locks while it has exclusive use of the volume. A server starts only when the file is
+/// unlocked.
 pub(crate) const MAINTENANCE_FILE: &str = "maintenance";
 
 #[derive(Serialize, Deserialize)]

@@ -64,8 +64,8 @@ impl DataDirectory {
         if self.machine().is_some() { Mode::Processes } else { self.topology.mode() }
     }
 
-    /// Returns the directory's member description, if it has joined a multi-machine cluster. Unlike [`Self::member`],
-    /// this includes a standby.
+    /// Returns the directory's membership details from `machine.json`, if it has joined a multi-machine cluster. Unlike
+    /// [`Self::member`], this also returns them for a standby.
     pub(crate) fn machine(&self) -> Option<&Machine> {
         self.topology.machine()
     }
@@ -138,7 +138,7 @@ impl Topology {
         })
     }
 
-    /// Returns the directory's member description, if it has joined a multi-machine cluster.
+    /// Returns the directory's membership details from `machine.json`, if it has joined a multi-machine cluster.
     pub(crate) fn machine(&self) -> Option<&Machine> {
         match self {
             Self::Embedded | Self::Processes => None,

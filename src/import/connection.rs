@@ -57,8 +57,8 @@ pub(super) struct Connection {
     server_label: &'static str,
 }
 
-/// Parses a URI or a connection string. The parser's errors quote the text, so they are withheld if it may contain a
-/// password.
+/// Parses a URI or a connection string. The parser's error messages quote the text, so they are not shown if the text
+/// may contain a password.
 pub(crate) fn parse(text: &str) -> Result<ConnectionInfo> {
     // The part of a password after a slash would be parsed as the port and the database name, which appear in messages.
     let uri = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
@@ -131,7 +131,7 @@ impl Connection {
     }
 
     /// Opens a connection without the import's formatting options, so that each setting's `reset_val` is the server's
-    /// own.
+    /// own value.
     pub(super) fn open_with_server_settings(side: &'static str, info: &ConnectionInfo) -> Result<Self> {
         let mut plain = info.clone();
         plain.set("options", info.get("options").unwrap_or_default().trim_end_matches(TEXT_FORMAT_OPTIONS));
@@ -211,12 +211,14 @@ impl Connection {
         Ok(self.query_row(&format!("SELECT {condition}"))? == ["t"])
     }
 
-    /// Runs statements under a savepoint, and returns their error, if any.
+    /// Runs statements under a savepoint, so that a failure does not abort the transaction. Returns their error, if
+    /// any.
     pub(super) fn try_run(&mut self, sql: &str) -> Result<Option<Error>> {
         self.with_savepoint(|server| server.run(sql)).map(Result::err)
     }
 
-    /// Runs `work` under a savepoint. The transaction can continue after an error in the inner result.
+    /// Runs `work` under a savepoint. If `work` fails, its error is returned in the inner result, and the transaction
+    /// can continue.
     pub(super) fn with_savepoint<T>(
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<T>,

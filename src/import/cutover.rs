@@ -41,7 +41,7 @@ pub(crate) struct VerificationSummary {
     report: ComparisonReport,
 }
 
-/// The verified contents of the target, which the source must still match.
+/// The target's contents as they were verified. The source must still match them.
 pub(super) struct VerifiedContents {
     /// The source's snapshot from before the comparison. If the source still reports the same snapshot, no transaction
     /// has committed since.
@@ -149,8 +149,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Attaches new partitions. A partition whose rows reference another new partition is attached after that one. If
-    /// two reference each other, the foreign keys are dropped and re-created, which scans the whole tables.
+    /// Attaches new partitions. If a partition's rows reference another new partition, the referenced one is attached
+    /// first. If two reference each other, the foreign keys are dropped and re-created, which scans the whole tables.
     fn attach_partitions(&mut self, mut entries: Vec<&SchemaEntry>) -> Result<()> {
         loop {
             let mut postponed = Vec::new();
@@ -192,7 +192,8 @@ impl Import<'_> {
         })
     }
 
-    /// Compares both databases again. Nothing is copied, because either may have been written to since the cutover.
+    /// Compares both databases again, after the cutover. Nothing is copied, because either database may have been
+    /// written to since then.
     pub(super) fn verify_again(&mut self, schema: &Schema) -> Result<VerifiedContents> {
         let tables = tables::list(&mut self.source, schema)?;
         let tables = Vec::from_iter(&tables);

@@ -27,14 +27,15 @@ struct DryRun<'r, 'a> {
     /// The IDs of the schema entries that could not be created.
     failed_entry_ids: BTreeSet<i64>,
     skipped_count: usize,
-    /// Whether the target's rows differ from those that it will have at the cutover.
+    /// Whether the rows that the target has during the dry run differ from those that it will have at the cutover.
     has_incomplete_rows: bool,
     /// Whether the dry run lacks the linguistic collation that the imported database will have. That happens when the
     /// target database does not exist yet, so the dry run runs in another database.
     lacks_collation: bool,
 }
 
-/// Does the dry run and returns its findings. `exists` is whether the target connection is in the target database.
+/// Performs the dry run and returns its findings. `exists` is whether the target database exists, so that the target
+/// connection is to that database and not to another one.
 pub(super) fn run(import: &mut Import<'_>, schema: &Schema, exists: bool) -> Result<Vec<Finding>> {
     let (findings, failed_entry_ids) = (Vec::new(), BTreeSet::new());
     let mut rehearsal = DryRun {

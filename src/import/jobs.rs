@@ -1,4 +1,4 @@
-//! Parallel work on several tables, and the locks that keep two runs of the command from overlapping.
+//! Parallel work on several tables, and the locks that keep two runs of the import command from overlapping.
 
 use super::Options;
 use super::connection::Connection;
@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-/// The key of the advisory lock that a run of the import holds exclusively on the target. Its worker sessions share a
-/// second lock, with the next key.
+/// The key of the advisory lock that a run of the import holds exclusively on the target. The run's worker sessions
+/// hold a second lock in shared mode, whose key is the next number.
 const RUN_LOCK_KEY: &str = "1919183988, 1";
 const JOB_LOCK_KEY: &str = "1919183988, 2";
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);

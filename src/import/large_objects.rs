@@ -92,7 +92,8 @@ fn copy(job: &mut jobs::Worker<'_>, oid: u32, object: &LargeObjectFingerprint) -
     Ok(())
 }
 
-/// Returns a SQL expression that builds the statements to set the owner, comment and privileges of large object `m`.
+/// Returns a SQL expression that builds the statements to set the owner, comment and privileges of a large object. The
+/// query must have the object's `pg_largeobject_metadata` row under the alias `m`.
 fn properties_sql() -> String {
     // All names are quoted, because the two servers have different keywords.
     let role = |oid| format!(r#"'"' || replace(pg_get_userbyid({oid}), '"', '""') || '"'"#);

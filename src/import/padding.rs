@@ -1,4 +1,5 @@
-//! Compares `char(n)` values with a server that counts their length in bytes, and so pads them differently.
+//! Compares `char(n)` values when one of the servers counts their length in bytes instead of characters, and so pads
+//! them differently.
 
 use super::connection::Connection;
 use crate::error::Result;
@@ -18,8 +19,8 @@ impl PaddedTypes {
         server.query_column(PADDED_TYPES_SQL).map(Self)
     }
 
-    /// Returns a relation's columns, each prefixed with `prefix`, as expressions that strip the padding and change
-    /// nothing else.
+    /// Returns a SQL expression for each of a relation's columns, with `prefix` before the column name. The expressions
+    /// strip the padding of `char(n)` values and change nothing else.
     pub(super) fn unpadded_columns(
         &self,
         server: &mut Connection,

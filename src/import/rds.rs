@@ -1,5 +1,5 @@
-//! Support for a source on Amazon RDS or Aurora. The service's own accounts are not imported, and the roles that it
-//! offers to users keep their meaning.
+//! Support for a source on Amazon RDS or Aurora. The accounts that AWS uses to run the service are not imported, and
+//! the roles that AWS predefines for users keep their meaning.
 
 use super::connection::Connection;
 use super::dump::TocEntry;
@@ -33,8 +33,8 @@ pub(super) fn rds_notes(source: &mut Connection) -> Result<Vec<String>> {
     Ok(notes)
 }
 
-/// Reassigns the objects of the service's roles to the target's bootstrap superuser, and removes those roles'
-/// privileges and settings from the dump.
+/// Reassigns the objects owned by the roles with which AWS runs RDS to the target's bootstrap superuser, and removes
+/// those roles' privileges and settings from the dump.
 pub(super) fn strip_service_roles(
     dump: &mut Vec<TocEntry>,
     source: &mut Connection,

@@ -1,7 +1,7 @@
 //! Reports all differences between the two servers, apart from the rows that the cutover synchronises.
 //!
-//! A difference may be intended, such as a substitute object, or a role that was locked to stop writes. So it is
-//! reported, and is not an error.
+//! A difference may be intended, such as an object that the user substituted on the target, or a role that was locked
+//! to stop writes. So a difference is only reported, and is not an error.
 
 use super::connection::Connection;
 use super::journal::Journal;
@@ -27,8 +27,8 @@ const NEVER_MIGRATED_SQL: &str = "
     SELECT format('the access method %I of %s (its rows are moved)', amname, c.oid::regclass)
     FROM pg_class c JOIN pg_am a ON a.oid = relam WHERE relkind IN ('r', 'p', 'm') AND amname <> 'heap';
     SELECT 'the security label of ' || pg_describe_object(classoid, objoid, 0) FROM pg_shseclabel";
-/// Lists the objects that a dump omits because of their schema or extension, each with its description and its
-/// extension's name. Extensions' C functions are not listed, because the two servers implement them differently.
+/// A query that lists the objects that a dump omits because of their schema or extension, each with its description and
+/// its extension's name. Extensions' C functions are not listed, because the two servers implement them differently.
 const OBJECTS_NOT_IN_DUMP_SQL: &str = "
     SELECT pg_describe_object(o.class, o.oid, 0), extname FROM (
         SELECT tableoid, oid, relnamespace FROM pg_class WHERE relkind IN ('r', 'p', 'S', 'v', 'm', 'f') AND oid >= 16384
@@ -41,7 +41,7 @@ const USER_OBJECTS_SQL: &str = "
     SELECT pg_describe_object(tableoid, oid, 0) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 't')
     UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_proc WHERE oid >= 16384
     UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_type WHERE oid >= 16384 AND typtype IN ('d', 'e', 'r')";
-/// Lists the properties of roles and of the database. Each row has the role concerned, a name and a value.
+/// A query that lists the properties of roles and of the database. Each row has the role concerned, a name and a value.
 const PROPERTIES_SQL: &str = "
     SELECT rolname, 'ROLE ' || rolname, concat_ws(' ', 'CONNECTION LIMIT ' || rolconnlimit, CASE WHEN rolcanlogin THEN 'LOGIN' END,
         CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN NOT rolinherit THEN 'NOINHERIT' END,
@@ -70,7 +70,7 @@ const PASSWORDS_SQL: &str = "SELECT rolname, 'the password of ROLE ' || rolname,
 const PARAMETER_PRIVILEGES_SQL: &str =
     "SELECT '', 'the privileges on parameter ' || parname, paracl::text FROM pg_parameter_acl";
 /// A query for the settings that the server's configuration changes. It also checks settings whose source is `session`,
-/// because the import's own SET hides where a value came from.
+/// because once the import's session has SET a setting, `pg_settings` no longer shows its original source.
 const CONFIGURED_SETTINGS_SQL: &str = "
     SELECT lower(name), reset_val FROM pg_settings
     WHERE (source IN ('configuration file', 'command line') OR source = 'session' AND reset_val <> boot_val)

@@ -1,8 +1,8 @@
 //! Reverse replication (`--way-back`): an import with the two servers swapped, whose schema and rows are already in
 //! place.
 //!
-//! It has no journal. Its publication on the cluster shows that it is active, and lists the excluded objects in its
-//! comment.
+//! It has no journal table. Instead, its publication on the Redoubt cluster shows that it is active, and that
+//! publication's comment lists the excluded objects.
 
 use super::connection::Connection;
 use super::cutover::VerificationSummary;
@@ -42,7 +42,8 @@ const RUNS_USER_CODE_SQL: &str = "
         WHERE classid = class AND objid = part.oid AND refclassid = p.tableoid AND refobjid = p.oid
           AND prolang > 13 AND prosrc <> '' AND coalesce(proconfig::text, '') !~ 'search_path=')";
 
-/// Synchronises the source with the cluster again, and removes the reverse replication.
+/// Switches back to the original source after a cutover: brings it up to date with the Redoubt cluster, and removes the
+/// reverse replication.
 pub(crate) fn switch_back(options: &Options) -> Result<VerificationSummary> {
     let reversed = options.reversed();
     let mut back = Import::for_reverse_direction(&reversed)?;
@@ -113,8 +114,8 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Sets up reverse replication. Both servers must have the same contents. Returns once the source is replicating,
-    /// with a report line for each table that is only partly replicated.
+    /// Sets up reverse replication. Both servers must have the same contents. Returns once the original source is
+    /// receiving the cluster's changes. The result has a report line for each table that is only partly replicated.
     pub(super) fn start_reverse_replication(&self, schema: &Schema) -> Result<Vec<String>> {
         let reversed = self.options.reversed();
         let mut back = Import::for_reverse_direction(&reversed)?;
@@ -192,7 +193,8 @@ impl<'a> Import<'a> {
     }
 }
 
-/// Restricts which changes of a table are replicated, if PostgreSQL could not apply all of them.
+/// For reverse replication, restricts which kinds of change to a table are replicated, if the original PostgreSQL
+/// server could not apply all of them.
 fn restrict_replication(postgres: &mut Connection, table: &mut Table) -> Result<()> {
     let facts = postgres.query_rows(&format!(
         "SELECT {RUNS_USER_CODE_SQL}, relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate),

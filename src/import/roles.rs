@@ -19,13 +19,13 @@ use redoubt_session::settings::split_identifiers;
 use redoubt_version::Behavior;
 use std::collections::BTreeMap;
 
-/// The list-valued settings whose elements SET would quote a second time.
+/// The list-valued settings. Their values need special handling, because SET would quote the elements a second time.
 const LIST_QUOTE_SETTINGS: &[&str] =
     &["search_path", "temp_tablespaces", "local_preload_libraries", "session_preload_libraries"];
 
 const ROLE_SETTINGS_SQL: &str = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
-/// Lists role memberships. From PostgreSQL 16 on, a membership has options, and one row per grantor. A superuser's
-/// grants are recorded under the bootstrap superuser (OID 10).
+/// A query that lists role memberships. From PostgreSQL 16 on, a membership has options, and one row per grantor. A
+/// superuser's grants are recorded under the bootstrap superuser (OID 10).
 const MEMBERSHIPS_SQL: &str = "
     SELECT r.rolname, u.rolname, g.rolname, concat_ws(', ', CASE WHEN bool_or(admin_option) THEN 'ADMIN OPTION' END,
         'INHERIT ' || CASE WHEN $by_grantor OR bool_or(inherits) <> u.rolinherit THEN bool_or(inherits) END,
@@ -154,8 +154,9 @@ pub(super) fn clear_unfinished_marker(source: &mut Connection, target: &mut Conn
     statements.iter().try_for_each(|sql| target.run(sql))
 }
 
-/// Returns the target's roles that were created by an unfinished import that is no longer replicating. Each comes with
-/// the statements that clear its settings, its expiry, and its memberships among the source's roles.
+/// Returns the target's roles that were created by an abandoned import: one that is unfinished and no longer
+/// replicating. With each role come the statements that clear its settings, its expiry, and its memberships among the
+/// source's roles.
 fn abandoned_roles(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTreeMap<String, String>> {
     let names = Vec::from_iter(of_source.iter().map(|[name, ..]| quote_literal(name))).join(", ");
     let grantor = match target.has_behavior(Behavior::MembershipsByGrantor) {
@@ -176,8 +177,8 @@ fn abandoned_roles(target: &mut Connection, of_source: &[[String; 3]]) -> Result
     Ok(rows.into_iter().map(<(_, _)>::from).collect())
 }
 
-/// Returns, for each role: its name, its CREATE ROLE options, and the options that are omitted from those because they
-/// have their default values.
+/// Returns three strings for each role: its name, its CREATE ROLE options, and the options that the second string omits
+/// because they have their default values.
 fn role_definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
         if can_read_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };

@@ -407,7 +407,7 @@ impl SchemaEntry {
     }
 }
 
-/// Returns the text with which entries' statements refer to the target database.
+/// Returns the text, `DATABASE name`, by which the schema entries' SQL statements refer to the target database.
 pub(super) fn database_reference_sql(name: &str) -> String {
     format!("DATABASE {} ", quote_remote_name(name))
 }

@@ -11,7 +11,7 @@ use redoubt_functions::quote_literal;
 use redoubt_session::settings::split_identifiers;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The settings that can change a result, but do not affect how a dump or copied rows are parsed.
+/// The settings that can change a query's result, but do not affect how a dump or copied rows are parsed.
 const EVALUATION_SETTINGS: &str = "search_path,timezone,timezone_abbreviations,datestyle,intervalstyle,extra_float_digits,\
     bytea_output,xmlbinary,default_text_search_config,lc_numeric,lc_time";
 /// The settings that can change a result, and also affect how a dump or a row is parsed.
@@ -29,7 +29,7 @@ const CAN_READ_FILE_SETTINGS_SQL: &str = "has_table_privilege('pg_file_settings'
 const PRIVILEGED_SETTINGS_SQL: &str = "SELECT lower(name) FROM pg_settings WHERE context <> 'user'";
 const FILE_SETTINGS_SQL: &str =
     "SELECT lower(name), setting FROM pg_file_settings WHERE error IS NULL ORDER BY seqno";
-/// Lists the settings of `$role` in this database. Those of role 0 apply to all roles.
+/// A query that lists the settings of `$role` in this database. Settings stored for role OID 0 apply to all roles.
 const ROLE_SETTINGS_SQL: &str = "
     SELECT lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
     WHERE setrole = $role AND setdatabase IN (0, d.oid) AND datname = current_database() ORDER BY setdatabase";
@@ -99,8 +99,8 @@ impl Settings {
         schemas.fold("SET LOCAL search_path = pg_catalog".into(), |sql, schema| format!("{sql}, {schema}"))
     }
 
-    /// Tries each setting on `server`, in the caller's transaction, and returns those that it accepts. The cutover's
-    /// report lists those that the target lacks.
+    /// Tries each setting on `server`, in the caller's transaction, and returns the settings that it accepts. The
+    /// cutover's report lists the settings that the target lacks.
     pub(super) fn accepted_by(&self, server: &mut Connection) -> Result<AcceptedSettings> {
         let privileged = server.query_column(PRIVILEGED_SETTINGS_SQL)?;
         let mut environment = AcceptedSettings::default();

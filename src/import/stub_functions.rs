@@ -27,8 +27,8 @@ pub(super) fn stub_function_names(target: &mut Connection) -> Result<BTreeSet<St
     target.query_column(&sql).map(BTreeSet::from_iter)
 }
 
-/// Returns notes on the objects that call an unimplemented stub function, and on the function names to search the
-/// application for.
+/// Returns notes that list the objects which call an unimplemented stub function, and the names of the stub functions,
+/// so that the user can search the application for them.
 pub(super) fn stub_findings(target: &mut Connection, names: &BTreeSet<String>) -> Result<Vec<Finding>> {
     let mut notes = target.query_column(&format!(
         "SELECT DISTINCT format('%s calls %s, which is not built', pg_describe_object(d.classid, d.objid, 0), p.oid::regprocedure)

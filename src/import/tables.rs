@@ -19,8 +19,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// takes a tenth of a second.
 const CHUNKS_PER_ERROR_CHECK: u64 = 16 << 10;
 
-/// A SQL condition for whether updates of the table `c` can be published. From PostgreSQL 18 on, they fail if the
-/// replica identity includes a generated column.
+/// A SQL condition for whether updates of the table `c` can be published. From PostgreSQL 18 on, updates of a published
+/// table fail if its replica identity includes a generated column.
 pub(super) const HAS_REPLICA_IDENTITY_SQL: &str = "
     (c.relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '')
          AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
@@ -45,19 +45,21 @@ const DISABLE_AND_RESTORE_SQL: &str = "
             conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint'))
     FROM pg_constraint WHERE conrelid = $table::regclass AND contype IN ('c', 'n') AND NOT convalidated AND coninhcount = 0";
 
-/// Which changes of a table are replicated. If not all are, the cutover compares the table and copies it again if it
-/// differs.
+/// Which kinds of change to a table are replicated. If only some are, the cutover compares the table on both servers,
+/// and copies it again if it differs.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ReplicatedChanges {
     All,
-    /// Only inserts and truncations are replicated. Publishing more would make the source reject updates and deletes.
+    /// Only inserts and truncations are replicated. The table has no usable replica identity, so publishing updates and
+    /// deletes would make the source reject them.
     Inserts,
     /// No changes are replicated, for the given reason.
     Nothing(&'static str),
 }
 
 impl ReplicatedChanges {
-    /// Describes the limitation, as text that follows the table's name. Returns `None` if all changes are replicated.
+    /// Describes which changes are not replicated, as text that follows the table's name in a message. Returns `None`
+    /// if all changes are replicated.
     pub(super) fn limitation(self) -> Option<String> {
         match self {
             ReplicatedChanges::All => None,
@@ -82,7 +84,8 @@ pub(super) struct Table {
     /// Whether this is an extension's configuration table. Its rows may start jobs, so they are copied only at the
     /// cutover.
     pub is_extension_config: bool,
-    /// The WHERE clause with which an extension distinguishes users' rows from its own.
+    /// The WHERE clause with which an extension's configuration table distinguishes the rows that users added from the
+    /// extension's own rows.
     filter: String,
     /// The column expressions with which the table's rows are compared between the servers.
     compared_columns: String,
@@ -106,8 +109,8 @@ impl std::fmt::Display for Checksum {
     }
 }
 
-/// Returns a FROM clause for the imported relations `c` of one kind, including extensions' configuration tables with
-/// their `condition`.
+/// Returns a FROM clause for the imported relations of one kind, under the alias `c`. It includes extensions'
+/// configuration tables, whose row filter is in the column `condition`.
 pub(super) fn imported_relations_sql(schema: &Schema, kind: &str, relkind: char) -> String {
     format!(
         "(SELECT unnest({}), NULL UNION ALL SELECT unnest(extconfig), unnest(extcondition) FROM pg_extension WHERE oid = ANY ({}))
@@ -122,7 +125,8 @@ pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table
     read_tables(source, schema, &imported_relations_sql(schema, "TABLE", 'r'))
 }
 
-/// Describes the tables selected by `relations`, a FROM clause that provides `c` and `condition`.
+/// Describes the tables selected by `relations`. That is a FROM clause which must provide a `pg_class` row named `c`
+/// and a column named `condition`.
 pub(super) fn read_tables(source: &mut Connection, schema: &Schema, relations: &str) -> Result<Vec<Table>> {
     let padded = schema.ignores_padding.then(|| PaddedTypes::read(source)).transpose()?;
     let columns = format!(
@@ -164,8 +168,8 @@ pub(super) fn read_tables(source: &mut Connection, schema: &Schema, relations: &
 }
 
 impl Import<'_> {
-    /// Copies the tables that a new import or a new subscription lacks, and makes the subscription skip excluded
-    /// tables.
+    /// Copies the tables that have not been copied yet for a new import or a new subscription, and makes the
+    /// subscription skip excluded tables.
     pub(super) fn copy_pending_tables(&mut self, tables: &[Table]) -> Result<()> {
         const UNREACHABLE_LSN: &str = "FFFFFFFF/FFFFFFFF";
         let names: Vec<_> = tables.iter().map(|table| quote_literal(&table.name)).collect();
@@ -274,7 +278,8 @@ impl Table {
         source.run("COMMIT").map(|()| checksums)
     }
 
-    /// Copies the table. The rows, their LSN in the replication stream and the journal record are committed together.
+    /// Copies the table. The rows, the source LSN as of which they were copied, and the journal row are committed
+    /// together.
     fn copy(
         &self,
         job: &mut Worker<'_>,

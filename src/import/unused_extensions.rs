@@ -1,7 +1,8 @@
-//! PostGIS's companion extensions, which container images and providers install by default. The target lacks them, so
-//! any that is unused is excluded.
+//! Excludes PostGIS's companion extensions from an import when they are unused. Container images and providers install
+//! them by default, and the target lacks them.
 //!
-//! Any other extension was installed deliberately, and may be called only from the application.
+//! Other extensions are never excluded automatically: they were installed deliberately, and may be called only from the
+//! application.
 
 use super::connection::Connection;
 use super::schema::SchemaEntry;
@@ -30,9 +31,9 @@ const IDENTIFYING_NAMES_SQL: &str = "
         LEFT JOIN pg_depend ON classid = p.tableoid AND objid = p.oid AND deptype = 'e' AND refobjid = $extension
     GROUP BY 1 HAVING count(objid) = count(*)";
 
-/// Returns the entry names of the PostGIS companion extensions, such as `postgis_topology`, that nothing uses. Objects
-/// in `excluded` do not count as uses. An extension for which `is_substituted` is true is skipped, because it is
-/// already on the target.
+/// Returns the schema entry names of the unused PostGIS companion extensions, such as `postgis_topology`. Objects in
+/// `excluded` do not count as uses. An extension for which `is_substituted` is true is skipped, because it is already
+/// on the target.
 pub(super) fn find_unused(
     source: &mut Connection,
     target: &mut Connection,
@@ -91,8 +92,8 @@ fn is_used<'a>(
         .any(|has_rows| source.is_true(has_rows).unwrap_or(true)))
 }
 
-/// Returns whether `sql` mentions one of `names`, each of which ends with the `.` or `(` that follows it. This text
-/// search is needed because routine bodies have no recorded dependencies.
+/// Returns whether `sql` mentions one of `names`. Each name includes a trailing `.` or `(`, as it would appear in SQL.
+/// This text search is needed because routine bodies have no recorded dependencies.
 fn mentions(sql: &str, names: &[String]) -> bool {
     let sql = sql.to_lowercase().replace('"', "");
     let is_in_word = |c: char| c.is_alphanumeric() || c == '_';

@@ -23,15 +23,16 @@ use std::{fs, io};
 /// The delay before warming starts, so that the first connections do not compete with it for storage.
 const PREWARM_DELAY: Duration = Duration::from_millis(500);
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-/// Determines when the list of cached pages is saved again while the server runs: once the number of pages added or
-/// evicted exceeds the buffer pool's page count divided by this.
+/// The list of cached pages is saved again, while the server runs, once the number of pages added or evicted exceeds
+/// the buffer pool's page count divided by this number.
 const SAVE_THRESHOLD_DIVISOR: u64 = 16;
 pub(crate) const PREWARM_BATCH_PAGES: usize = 64;
 
-/// The LSN of the last record of each page that has changed since some LSN.
+/// For each page that has changed since some LSN: the LSN of its last record.
 pub(crate) type ChangedPages = HashMap<PageId, Lsn>;
 
-/// An instance's source of cache information from the writer, in a cluster with readers.
+/// The interface through which an instance gets the information that it needs from the writer to validate and warm its
+/// caches, in a cluster with readers.
 pub(crate) trait WriterCacheInfo: Send + Sync {
     /// Returns the lineage ID: a random number that a writer chooses at startup and its readers adopt. Among instances
     /// with the same lineage ID, an LSN always refers to the same record.
@@ -162,8 +163,8 @@ impl Warmer {
         self.stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }
 
-    /// Loads `pages` into the caches. Returns false if the server is stopping. Pages are fetched as for a scan, so that
-    /// none evicts a page in use.
+    /// Loads `pages` into the caches. Returns false if the server is stopping. Pages are fetched as for a sequential
+    /// scan, so that they do not evict pages that are in use.
     fn warm(&self, pages: &[PageId]) -> bool {
         let fetch = |some: &[PageId]| {
             let missing =

@@ -1,7 +1,7 @@
 //! Scales an instance's capacity with its load, between `redoubt.min_capacity` and `redoubt.max_capacity`.
 //!
-//! The capacity doubles as soon as pages are evicted or statements queue. After each `redoubt.scale_down_after_s`
-//! without either, it shrinks to twice the pages used in that period.
+//! The capacity doubles as soon as pages are evicted or statements queue. After each `redoubt.scale_down_after_s` in
+//! which neither happens, it shrinks until the buffer pool holds twice the pages used in that period.
 
 use crate::datadir::settings::{capacity_bounds, pool_pages_for_capacity};
 use crate::error::{Error, Result};

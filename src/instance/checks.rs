@@ -1,7 +1,8 @@
 //! The server side of `redoubt ctl check`. Routers forward only one response per request, so the command starts a check
 //! and then polls it. A check is cancelled if its command disappears.
 //!
-//! The same socket also reports which settings need a restart, and accepts the requests of `copies`.
+//! The same socket also reports which settings need a restart, and accepts the requests to compare and repair page
+//! copies (see the `copies` module).
 
 use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, RequestConnection};

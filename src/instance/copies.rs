@@ -75,7 +75,7 @@ pub(crate) struct CopyChecker {
 }
 
 impl ComparisonFindings {
-    /// Merges in more findings. For each uncompared node, the first reason is kept.
+    /// Merges in more findings. For each node whose copies could not be compared, the first reason given is kept.
     pub(crate) fn merge(&mut self, more: Self) {
         self.compared_pages += more.compared_pages;
         self.differing_pages.extend(more.differing_pages);
@@ -109,7 +109,7 @@ impl ComparisonFindings {
     }
 }
 
-/// Executes a request. `copies` is `None` on a standby.
+/// Executes a request to compare or repair the storage nodes' copies of pages. `copies` is `None` on a standby.
 pub(super) fn handle_request(copies: Option<&Weak<CopyChecker>>, request: Request) -> Result<Value> {
     let Some(copies) = copies else {
         return match request {
@@ -129,7 +129,7 @@ pub(super) fn handle_request(copies: Option<&Weak<CopyChecker>>, request: Reques
 }
 
 impl CopyChecker {
-    /// Creates the checker, and starts the background scrub.
+    /// Creates the checker, and starts the background comparison of page copies.
     pub(crate) fn start(
         volume: &Volume,
         pool: &BufferPool,
@@ -202,7 +202,8 @@ impl CopyChecker {
     }
 }
 
-/// Removes the `covered` pages, whose copies were all read, from the damage record, and adds the `differing` ones.
+/// Updates the damage record after a comparison: removes the `covered` pages, whose copies were all read, and adds the
+/// `differing` pages.
 fn update_damage_record(covered: &[Range<u64>], differing: &[u64]) -> Result<()> {
     let known = damage::differing_pages();
     if known.is_empty() && differing.is_empty() {

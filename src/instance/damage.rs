@@ -24,7 +24,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The damage record as last read, plus the damage that this instance has encountered since.
 static KNOWN_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The damage that has not been saved yet. Sessions only append to this list, so they never wait for the stored damage
-/// record.
+/// record to be read or written.
 static UNSAVED_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The stored damage record. Locked during an update.
 static DAMAGE_RECORD: Mutex<Option<DamageRecord>> = Mutex::new(None);
@@ -63,13 +63,14 @@ pub(crate) fn differing_pages() -> DifferingPages {
     KNOWN_DAMAGE.lock().iter().find_map(|damage| damage.copies.clone()).unwrap_or_default()
 }
 
-/// Returns the damage known when a check starts. The check can resolve only that damage.
+/// Returns the damage that is known when a check starts. The check can mark only this damage as resolved.
 pub(super) fn damage_before_check() -> Vec<Damage> {
     let _reported_by_the_watcher = update(|_| ());
     unresolved_damage()
 }
 
-/// Removes the damage that a check has covered, and records the damage that it has found.
+/// After a check, updates the damage record: removes the earlier damage that the check has covered, and adds the damage
+/// that it has found.
 pub(super) fn update_after_check(
     before: &[Damage],
     request: &Request,
@@ -165,8 +166,8 @@ fn run_watcher() {
     }
 }
 
-/// Tries to read the pages that are recorded as unreadable, until one fails. Returns those that could be read. Each
-/// round starts with a different page.
+/// Retries the pages that are recorded as unreadable, stopping at the first read that fails. Returns the pages that
+/// could be read. `round` selects the page to start with, so that each round starts with a different one.
 fn retry_lost_pages(round: usize) -> Vec<u64> {
     let mut pages =
         Vec::from_iter(unresolved_damage().iter().filter_map(|damage| PageId::try_new(damage.page?)));
@@ -208,8 +209,8 @@ impl PageVolume for WatchedVolume {
         })
     }
 
-    /// Reads pages with a filter. Failures are not recorded as damage here, because such pages are read again without
-    /// the filter.
+    /// Reads pages with a filter. Failures are not recorded as damage here, because a page whose read fails is read
+    /// again without the filter.
     fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScan) -> Vec<Page> {
         self.0.read_filtered(ids, at, filtering)
     }

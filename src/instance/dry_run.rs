@@ -1,6 +1,6 @@
-//! Checks that a running server could restart. It read its files and keys long ago, and keeps its current settings when
-//! a reload fails. So the check runs a new process from the installed binary, with the same command line and
-//! environment, which does everything that a start does before touching the volume.
+//! Checks that a running server could restart. Its running proves little: it read its files and keys long ago, and
+//! keeps its current settings when a reload fails. So the check runs a new process from the installed binary, with the
+//! same command line and environment, which does everything that a start does before touching the volume.
 
 use crate::datadir::directory::{DirectoryState, Mode};
 use crate::datadir::options::ServerOptions;
@@ -16,14 +16,15 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// The ports that this process was started with, which a dry run will find in use.
+/// The ports that this process was started with. A dry run of the next start will find them in use, which is not an
+/// error.
 static PORTS_IN_USE: OnceLock<Vec<u16>> = OnceLock::new();
 
 pub(crate) fn record_ports(settings: &Settings) {
     PORTS_IN_USE.get_or_init(|| listen_sockets(settings).iter().flatten().map(SocketAddr::port).collect());
 }
 
-/// Does a dry run of this process's next start, in a child process.
+/// Checks whether this process could start again, by doing a dry run of its startup in a child process.
 pub(crate) fn run() -> Result<()> {
     let ports = PORTS_IN_USE.get().into_iter().flatten().chain(&[0]).map(|port| format!("--rehearse={port}"));
     let output = Command::new(program::binary_path()?).args(std::env::args_os().skip(1)).args(ports).output();

@@ -47,7 +47,8 @@ impl GroupState {
         self.current_size >= self.average_waiting as u32
     }
 
-    /// Closes a group, unless it is already closed. Returns the LSN up to which the log must be sent for it.
+    /// Closes a commit group, unless it is already closed. Returns the LSN up to which the log must be sent to make the
+    /// group's commits durable.
     fn close_group(&mut self, group: u64) -> Option<Lsn> {
         (group == self.current_group_id).then(|| {
             (self.current_group_id, self.current_size) = (group + 1, 0);
@@ -134,7 +135,8 @@ impl Durability for GroupCommit {
 mod tests {
     use super::*;
 
-    /// Adds commits, while `flushing` others are being flushed, until a group is full. Returns the group's size.
+    /// Simulates a load: with `flushing` earlier commits still being flushed, adds commits until a group is full.
+    /// Returns the group's size.
     fn fill_group(groups: &mut GroupState, flushing: u32) -> u32 {
         groups.waiting_commits = flushing;
         while !groups.add_commit(groups.highest_lsn.next()) {}

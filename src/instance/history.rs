@@ -1,7 +1,8 @@
-//! Maintains the console's history (`console/src/history.rs`) on an instance that has a console.
+//! Maintains the web console's performance history (`console/src/history.rs`) on an instance that has a console.
 //!
-//! The sampler never blocks. The recorder may block on the catalogs, and the persister on the log or the writer, so
-//! each has its own thread. No session waits for either.
+//! The sampler, which observes sessions, never blocks. The recorder, which turns samples into history, may block on the
+//! catalogs, and the persister, which saves it, on the log or the writer, so each has its own thread. No session waits
+//! for either.
 
 mod pages;
 mod recorder;
@@ -37,13 +38,14 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A function that connects to a socket in the writer's directory, without resuming a paused cluster.
 pub(crate) type ConnectToWriterFn = fn(&Path, &str) -> io::Result<UnixStream>;
 
-/// The console's performance history while it is being recorded, and before its persister thread has started.
+/// The console's performance history in its first stage: it is being recorded, but the thread that saves it has not
+/// started yet.
 pub(crate) struct HistoryRecording {
     pub(crate) history: Arc<LoadHistory>,
     persister: HistoryPersister,
 }
 
-/// The threads that save the console's history and detect events while the instance serves clients.
+/// The threads that save the web console's performance history and detect events while the instance serves clients.
 pub(crate) struct HistoryThreads {
     /// Stops the persister thread. The message is a second sender, which the thread drops when it exits so that the
     /// caller can wait for that.
@@ -57,7 +59,7 @@ struct HistoryPersister {
     instance_name: String,
     directory: PathBuf,
     connect_to_writer: ConnectToWriterFn,
-    /// The writer's last response to this reader's exchange of history.
+    /// The writer's last response when this reader exchanged console history with it.
     last_response: HistoryUpdate,
     /// When the history was last saved. Set once this instance is the writer.
     last_saved_at: Option<Instant>,
@@ -88,7 +90,7 @@ pub(crate) fn record_new_branch(engine: &Arc<Engine>) {
 }
 
 impl HistoryRecording {
-    /// Starts recording the history, and also starts the instance's sampler.
+    /// Starts recording the console's load history, and also starts the instance's sampler.
     pub(crate) fn start(
         instance: &Arc<Instance>,
         engine: &Arc<Engine>,
@@ -123,8 +125,8 @@ impl HistoryRecording {
         Ok(Self { history, persister })
     }
 
-    /// Starts saving the history (on the writer) or exchanging it with the writer (on a reader). The instance must have
-    /// assumed its first role.
+    /// Starts saving the console's history (on the writer) or exchanging it with the writer (on a reader). The instance
+    /// must already have become the writer or a reader.
     pub(crate) fn start_persisting(self, volume: &Arc<OnceLock<Volume>>) -> HistoryThreads {
         let (mut keeper, (stop, stopping)) = (self.persister, mpsc::channel());
         keeper.was_reader = volume.get().is_none();

@@ -34,7 +34,7 @@ const COMMIT_WAIT_BUCKETS_S: [f64; 13] =
 /// How often histogram samples are aggregated, so that their memory stays small when nothing scrapes them.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The metrics recorder, and the listener on which it is scraped.
+/// The Prometheus metrics recorder, and the listener on which the metrics are scraped.
 pub(crate) struct MetricsServer {
     handle: PrometheusHandle,
     listener: TcpListener,

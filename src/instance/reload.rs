@@ -57,7 +57,8 @@ pub(crate) fn start(
     Ok(running)
 }
 
-/// Makes a promoted reader archive with the cluster's current settings, rather than those from when the reader started.
+/// Makes a reader that was promoted to writer use the cluster's current archive settings, rather than those from when
+/// the reader started.
 pub(crate) fn adopt_archive_settings(start: &ServerOptions, instance: &Instance) {
     match settings::load_settings(start, true) {
         Ok(settings) => instance.apply_restart_settings(&settings, &ARCHIVE_SETTINGS),

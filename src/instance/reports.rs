@@ -148,7 +148,7 @@ pub(crate) struct NodeStatus {
     pub(crate) process: Option<NodeProcess>,
 }
 
-/// The details that only a running storage node can report.
+/// The part of a storage node's status that only its running process can report.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct NodeProcess {
     pub(crate) pid: u32,

@@ -50,7 +50,8 @@ pub(crate) struct AdminCallbacks {
     /// Executes a console request for the cluster in a directory.
     pub(crate) handle_console_operation: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
     pub(crate) connect_to_writer: ConnectToWriterFn,
-    /// Updates the metrics that higher layers maintain, such as the archiver's.
+    /// Updates the metrics that this module cannot compute itself because higher layers maintain them, such as the
+    /// archiver's.
     pub(crate) update_metrics: fn(),
     pub(crate) evaluate_probe: fn(&InstanceStatus, Probe) -> Result<(), ProbeFailure>,
     /// Checks that the server could restart, and returns the version that it would restart as.
@@ -86,7 +87,7 @@ pub(crate) struct Server {
 }
 
 impl BoundServer {
-    /// Loads the settings and binds the ports. `name` and `metrics_offset`, which is added to the metrics port, are set
+    /// Loads the settings and binds the ports. `metrics_offset` is added to the metrics port. It and `name` are set
     /// only for an instance of a cluster with readers.
     pub(crate) fn bind(
         start: &ServerOptions,

@@ -1,6 +1,6 @@
-//! PID 1 of a container inherits all orphaned processes, whose zombies count towards its task limit. A server cannot
-//! wait for arbitrary children without stealing other threads' results, so PID 1 runs the server as a child and does
-//! nothing else.
+//! PID 1 of a container inherits all orphaned processes, whose zombies count towards the container's task limit. A
+//! server cannot reap arbitrary children without taking exit statuses that its other threads are waiting for, so PID 1
+//! runs the server as a child and does nothing else.
 
 use crate::error::{Error, Result};
 use crate::program;

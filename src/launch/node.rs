@@ -25,7 +25,7 @@ pub(crate) struct Options {
     pub(crate) zone: Option<char>,
     pub(crate) listen: Option<SocketAddr>,
     pub(crate) settings: Vec<String>,
-    /// Whether the node stops when standard input is closed.
+    /// Whether the node runs under a supervisor, and so stops when its standard input is closed.
     pub(crate) is_supervised: bool,
 }
 

@@ -38,11 +38,11 @@ use upgrade::SavedSupervisor;
 
 /// How long members get to stop before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// The initial delay before a crashed member is restarted. It leaves the CPUs free for a reader to be promoted first.
-/// It doubles with each crash.
+/// The initial delay before a crashed member is restarted. The delay leaves the CPUs free for a reader to be promoted
+/// first, and doubles with each crash.
 const RESTART_DELAY: Duration = Duration::from_millis(300);
-/// The maximum restart delay. The delay is reset for a member that has run for this long, or that was killed
-/// externally.
+/// The maximum restart delay. A member's delay goes back to its initial value if the member has run for this long, or
+/// was killed externally.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(5);
 /// How often to check whether the writer is ready or a member has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -156,7 +156,7 @@ struct Supervisor<'a> {
     pending_starts: Vec<(SupervisedMember, Instant)>,
     /// For each crashed member, by name: the last restart delay and the time at which it ends.
     backoffs: BTreeMap<String, (Duration, Instant)>,
-    /// Whether a writer has ever been ready. Until then, a failure is treated as a configuration error.
+    /// Whether a writer has ever been ready. Until one has, a member's failure is treated as a configuration error.
     was_writer_ready: bool,
     is_new_cluster: bool,
     router: Option<RouterHandle>,
@@ -337,7 +337,7 @@ impl Supervisor<'_> {
         ended
     }
 
-    /// Stops the writer first and then the storage nodes, so that they still receive its last records.
+    /// Stops the writer first and then the storage nodes, so that the nodes still receive the writer's last records.
     fn stop(&mut self) {
         self.router.iter().for_each(RouterHandle::begin_shutdown);
         // Manually added instances stop with the router anyway, and one of them may be the writer.
@@ -420,7 +420,8 @@ fn writer_arguments(start: &ServerOptions) -> Vec<String> {
     line
 }
 
-/// Returns the command-line arguments that start an instance. It gets its settings from the router.
+/// Returns the command-line arguments that start an instance. They include no settings, because the instance gets those
+/// from the router.
 fn instance_arguments(start: &ServerOptions, id: u16) -> Vec<String> {
     ["reader", "-D", &start.directory.display().to_string(), "--id", &id.to_string()]
         .map(String::from)

@@ -1,5 +1,5 @@
-//! Handles other commands' requests to `redoubt start`. The process keeps its PID throughout, so that a service manager
-//! notices nothing.
+//! Handles the requests that other commands send to `redoubt start`. That process keeps its PID even when a request
+//! restarts it, so that a service manager notices nothing.
 
 use crate::admin::upgrade;
 use crate::cluster::scaling::DesiredInstances;
@@ -75,7 +75,7 @@ impl Drop for SupervisorSocket {
     }
 }
 
-/// Runs a server. If it stopped because of a suspend request, re-executes the process to run it again.
+/// Runs a server. If the server stopped because of a suspend request, re-executes the process to start it again.
 pub(crate) fn run(start: &ServerOptions, serve: impl FnOnce(&ServerOptions) -> Result<()>) -> Result<()> {
     program::binary_path()?;
     if let Ok(file) = File::open(start.directory.join(MAINTENANCE_FILE))

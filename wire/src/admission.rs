@@ -11,16 +11,16 @@ use tokio::sync::Mutex;
 const LOCK_WAITS_PER_WORKER_SLOT: usize = 16;
 /// How often the session at the head of the queue checks the number of lock waits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
-/// The number of checks after which the session at the head of the queue is admitted anyway. Otherwise sessions that
-/// never queue could keep the number of lock waits high forever.
+/// The number of times that the session at the head of the queue checks the lock wait count before it is admitted
+/// anyway. Without this limit, sessions that bypass the queue could keep the count high forever.
 const MAX_CHECKS: usize = 8;
 
 /// The queue in which sessions wait to begin a transaction while many statements are waiting for locks.
 #[derive(Default)]
 pub(crate) struct AdmissionQueue {
     max_lock_waits: AtomicUsize,
-    /// How many more sessions may be admitted before the next check of the lock waits. The mutex is fair, so its
-    /// waiters form the queue.
+    /// How many more sessions may be admitted before the number of lock waits is checked again. The mutex is fair, so
+    /// the sessions waiting for it form the admission queue.
     admissions_left: Mutex<usize>,
 }
 

@@ -10,8 +10,8 @@ use x509_cert::der::{Decode, Tag, Tagged};
 
 const STRING_TAGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::TeletexString, Tag::Ia5String];
 
-/// Parses a certificate without enforcing RFC 5280's limits, such as the one on serial numbers. The handshake decides
-/// what is valid.
+/// Parses a certificate without enforcing RFC 5280's limits, such as the one on serial numbers. Validating the
+/// certificate is left to the TLS handshake.
 pub(crate) fn parse(certificate: &[u8]) -> Option<CertificateInner<Raw>> {
     CertificateInner::from_der(certificate).ok()
 }
@@ -20,8 +20,8 @@ pub(crate) fn parse(certificate: &[u8]) -> Option<CertificateInner<Raw>> {
 #[derive(Clone)]
 pub(crate) struct DistinguishedName(Vec<Vec<(String, String)>>);
 
-/// Returns the subject and the issuer. Returns `None` if the names are not text, which is treated as having no
-/// certificate.
+/// Returns the certificate's subject and issuer. Returns `None` if the names are not text; the client is then treated
+/// as having no certificate.
 pub(crate) fn subject_and_issuer(certificate: &CertificateDer<'_>) -> Option<[DistinguishedName; 2]> {
     let parsed = parse(certificate)?;
     Some([

@@ -26,14 +26,15 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, WriteHalf};
 
-/// The maximum size of a buffer that is kept for reuse. One that a large message or result has grown beyond this is
-/// freed after use.
+/// The maximum size of a buffer that is kept for reuse. A buffer that has grown beyond this for a large message or
+/// result is freed after use.
 const MAX_RETAINED_BYTES: usize = 64 * 1024;
 
 /// The minimum free buffer space for a read, so that a short request is not split over two reads.
 const MIN_READ_BYTES: usize = 1024;
 
-/// Before a Sync or Flush, responses are sent only in full units of this size, as with PostgreSQL's send buffer.
+/// Until the client sends Sync or Flush, responses are sent only in whole multiples of this size, as with PostgreSQL's
+/// send buffer.
 const SEND_BUFFER_BYTES: usize = 8192;
 
 /// How often a blocked write checks whether its session has been terminated.
@@ -175,7 +176,8 @@ enum ReadEvent {
 /// What to do after a message.
 enum NextAction {
     Continue,
-    /// Flush the responses so far, because the client is waiting for them regardless of what it has sent since.
+    /// Flush the buffered responses now, because the client is waiting for them even if it has sent more messages
+    /// since.
     Flush,
     Close,
     /// Hand the connection over or close it, because the instance is stepping down or the connection is being drained.
@@ -324,7 +326,7 @@ impl<S: Transport> Connection<S> {
         self.flush().await
     }
 
-    /// Reports an error for a message without executing it.
+    /// Reports an error to the client for a message that is rejected without being executed.
     fn reject_message(&mut self, error: PgError, is_query: bool) -> PgResult<()> {
         self.session.reject_message(error, "", &mut self.output)?;
         self.is_skipping_to_sync = !is_query;
@@ -409,7 +411,8 @@ impl<S: Transport> Connection<S> {
         self.session.on_notice(self.output.notice_callback());
     }
 
-    /// Sends the startup responses to a newly authenticated client. Returns false if a login trigger rejected it.
+    /// Sends the startup responses to a newly authenticated client. Returns false if a login trigger rejected the
+    /// client.
     pub async fn finish_startup(&mut self) -> bool {
         self.session.log_connection();
         self.session.report_connected();

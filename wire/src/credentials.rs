@@ -23,12 +23,12 @@ pub struct ClientInfo {
     pub(crate) peer_uid: Option<u32>,
 }
 
-/// How a client that does not use PostgreSQL's protocol authenticates.
+/// How a client that does not use PostgreSQL's protocol, such as an HTTP client, proves its identity.
 #[derive(Clone, Copy)]
 pub enum AuthProof<'a> {
     /// The client sends a password or a token.
     Password(&'a str),
-    /// The client presents the credential from an earlier successful login.
+    /// Instead of a password, the client presents the credential that it got from an earlier successful login.
     EarlierLogin(Credential),
     /// The client signed its request with an access key of the role, which replaces any password.
     Signature,
@@ -223,7 +223,8 @@ impl AuthRules {
     /// Checks a client's password, token or other proof of identity. A role's VALID UNTIL expires its tokens and access
     /// keys just like its password, but does not apply to LDAP.
     ///
-    /// An LDAP check here blocks the thread, so a SQL connection's task performs that check itself instead.
+    /// This function blocks the thread during an LDAP check, so SQL connections do their LDAP check in their own async
+    /// task instead.
     pub(crate) fn check_auth_proof(
         &self,
         instance: &Instance,

@@ -111,7 +111,8 @@ impl DirectSession {
         })
     }
 
-    /// Runs a query inside [`DirectSession::run_and_sync`], and returns its rows as a JSON array of objects.
+    /// Runs a query and returns its rows as a JSON array of objects. It must be called inside
+    /// [`DirectSession::run_and_sync`].
     ///
     /// # Errors
     /// See [`DirectSession::execute`].

@@ -8,8 +8,8 @@ use redoubt_session::{Client, CopyReadResult, ExecContext, Execution, Format, Ou
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Sends buffered responses to the client in the middle of a statement. It blocks, after notifying the runtime, and
-/// fails if the client has disconnected.
+/// Sends buffered responses to the client in the middle of a statement. Sending notifies the runtime and then blocks.
+/// It fails if the client has disconnected.
 pub trait ResponseSink: Send + 'static {
     /// Writes and clears `buffer`, once the volume is durable up to the LSN that the session's responses depend on.
     fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()>;
@@ -17,7 +17,8 @@ pub trait ResponseSink: Send + 'static {
     fn set_timeout(&mut self, _timeout: Option<Duration>) {}
 }
 
-/// The source of COPY data. It blocks, after notifying the runtime, and fails if the client has disconnected.
+/// The source of COPY data. Reading from it notifies the async runtime and then blocks; it fails if the client has
+/// disconnected.
 pub trait CopyDataSource: Send {
     /// Waits for data and appends what has arrived to `data`. The wait is interrupted after `timeout`.
     fn receive(&mut self, data: &mut Vec<u8>, timeout: Option<Duration>) -> PgResult<CopyReadResult>;
@@ -70,7 +71,7 @@ pub struct Output<D, R> {
 }
 
 impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
-    /// Creates an empty response buffer, which is written to `drain` when it gets full.
+    /// Creates an empty response buffer. When it gets full, it is written to the sink `drain`.
     pub fn new(drain: D, input: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
         let pending = PendingOutput { buffer, sink: Some(drain), encoding: Encoding::UTF8 };
@@ -135,7 +136,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
         &mut self.input
     }
 
-    /// Returns a callback that sends a notice immediately, together with the responses before it.
+    /// Returns a callback that sends a notice immediately, together with any buffered responses that precede it.
     pub fn notice_callback(&self) -> impl Fn(&PgError, &str) + Send + 'static {
         let pending = self.pending.clone();
         move |report, statement| {

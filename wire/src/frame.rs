@@ -59,7 +59,8 @@ pub enum Message<'a> {
 pub struct FormatCodes<'a>(&'a [u8]);
 
 impl FormatCodes<'_> {
-    /// Decodes the format codes. A single code for all values needs no allocation.
+    /// Decodes the format codes. Does not allocate in the common cases: no code, or one code that applies to all
+    /// values.
     #[inline]
     pub fn read(self) -> Cow<'static, [i16]> {
         match self.0 {
@@ -270,7 +271,7 @@ fn length_limit(kind: u8) -> PgResult<usize> {
     }
 }
 
-/// A reader over a message body that never reads past its end.
+/// A cursor for parsing a message body. It never reads past the end of the body.
 #[derive(Clone, Copy, Debug)]
 struct Cursor<'a> {
     body: &'a [u8],

@@ -31,12 +31,13 @@ use tokio::sync::{Notify, watch};
 
 /// How long a handover waits for sessions that were signalled to terminate or to move to the next instance.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The polling interval of waits. Polling is needed because changes to locks send no notification.
+/// How often a handover rechecks a condition that it is waiting for. It has to poll because it is not notified when
+/// locks change.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A client's stream, which may support being handed over to another process.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {
-    /// Checks that another process can take over the stream, and returns the reason if not.
+    /// Checks that another process can take over the stream. If it cannot, the error gives the reason.
     fn check_movable(&self) -> Result<(), &'static str> {
         Ok(())
     }
@@ -60,7 +61,7 @@ pub struct HandedOverSessions {
     pub manifest: HandoverManifest,
 }
 
-/// Returns the error sent to a client whose session cannot move.
+/// Returns the error sent to a client whose session cannot be handed over to the next writer.
 pub(crate) fn switchover_error(reason: &str) -> PgError {
     PgError::new(code::ADMIN_SHUTDOWN, "terminating connection due to switchover")
         .detail(format!("The session could not move: {reason}."))
@@ -70,8 +71,8 @@ pub(crate) fn switchover_error(reason: &str) -> PgError {
 pub(crate) struct Handover {
     pub(crate) receiver: HandoverReceiver,
     has_begun: AtomicBool,
-    /// Whether sessions that hold advisory locks must stop too. They stop later than the others, so that sessions
-    /// waiting for a briefly held lock can finish.
+    /// Whether sessions that hold advisory locks must now stop for the handover too. They stop later than other
+    /// sessions, so that sessions waiting for a briefly held lock can finish.
     must_stop_lock_holders: AtomicBool,
     /// For each process ID, the session's name and the reason to report if the session cannot be handed over.
     failure_reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
@@ -149,8 +150,9 @@ impl Handover {
         self.take_detached_sessions()
     }
 
-    /// Waits for the log to be durable. Asynchronous commits must reach the next instance, including those of sessions
-    /// that have ended. Waiting for storage costs little, because the next writer could not commit without it either.
+    /// Waits for the log to be durable, so that the next writer sees all asynchronous commits, including those of
+    /// sessions that have ended. If storage is slow, this wait adds little delay, because the next writer could not
+    /// commit until storage responds either.
     async fn wait_for_durable_log(&self, instance: &Instance) {
         let position = Lsn::new(self.required_durable_lsn.load(Ordering::SeqCst))
             .max(instance.last_asynchronous_commit());
@@ -206,7 +208,7 @@ impl Handover {
 }
 
 impl HandoverHandle {
-    /// Whether the connection must stop before its next transaction.
+    /// Whether the connection must stop for a handover before it begins its next transaction.
     #[inline]
     pub(crate) fn must_stop(&self, session: &Session) -> bool {
         self.0.has_begun.load(Ordering::SeqCst)
@@ -214,14 +216,14 @@ impl HandoverHandle {
             || self.is_drained()
     }
 
-    /// Records the reason to report if the session does not move.
+    /// Records the reason to report if the session cannot be handed over to the next instance.
     pub(crate) fn record_failure_reason(&self, session: &Session, reason: &'static str) {
         self.0.failure_reasons.lock().insert(session.process_id(), (session.name(), reason));
     }
 
-    /// Marks this connection as stopped, then waits for all others to stop and for the log to be durable up to
-    /// `position`. Returns the reason if the session cannot move after all. [`HandoverHandle::submit_connection`] must
-    /// be called afterwards in either case.
+    /// Marks this connection as stopped for the handover, then waits for all other connections to stop and for the log
+    /// to be durable up to `position`. Returns the reason if the session cannot move after all.
+    /// [`HandoverHandle::submit_connection`] must be called afterwards in either case.
     pub(crate) async fn stop_and_wait(
         &self,
         instance: &Instance,

@@ -112,7 +112,7 @@ pub(crate) struct CertificateRule {
     pub is_required: bool,
     /// Whether the certificate's name must equal the role's name, or be mapped to it.
     pub must_match_role: bool,
-    /// Whether the name that is compared is the whole subject, rather than the common name.
+    /// Whether the client certificate's whole subject, rather than its common name, is compared with the role name.
     pub uses_full_subject: bool,
     /// The map in `pg_ident.conf` that applies to the certificate's name, or with the `peer` method to the operating
     /// system user.
@@ -164,8 +164,8 @@ pub(crate) struct Rule {
     pub certificate: CertificateRule,
     /// The LDAP configuration, for the method `ldap`.
     pub ldap_config: Option<LdapConfig>,
-    /// A variant of this rule with the method `token`, used for roles that must log in with a token. It exists only if
-    /// this rule requires the role's password.
+    /// A variant of this rule with the authentication method `token`, used for roles that must log in with a token. It
+    /// is `None` unless this rule's own method asks for the role's password.
     pub rds_iam_rule: Option<Box<Rule>>,
     options: Vec<String>,
 }

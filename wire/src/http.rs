@@ -15,8 +15,8 @@ use tokio::time::timeout;
 
 /// The timeout for the first byte, the TLS handshake, and the headers of each request.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The maximum number of connections on one port. A further one closes the oldest, once its current request has been
-/// answered.
+/// The maximum number of HTTP connections on one port. When one more arrives, the oldest connection is closed after its
+/// current request has been answered.
 const MAX_CONNECTIONS: usize = 256;
 const MAX_HEADER_BYTES: usize = 64 << 10;
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;

@@ -14,7 +14,7 @@ pub struct IdentMaps(Vec<Mapping>);
 struct Mapping {
     /// The map name, the external user name, and the role.
     words: [Token; 3],
-    /// The external name as a regular expression, if it begins with a slash.
+    /// The external user name as a regular expression, if that name begins with a slash.
     system_user_pattern: Option<Regex>,
     /// The role as a regular expression, if it begins with a slash.
     role_pattern: Option<Regex>,

@@ -32,8 +32,9 @@ impl<S> ClientInput<S> {
         ClientInput { read_half, bytes, wakeup, bytes_at_last_reservation: 0 }
     }
 
-    /// For a partly received message, reserves memory for the rest of it and for one copy of the whole. The reservation
-    /// is renewed as data arrives, because it expires if the client is slow. A length field alone reserves nothing.
+    /// Reserves memory for the rest of a partly received message, and for one copy of the whole message. The
+    /// reservation is renewed as data arrives, because it would otherwise expire for a slow client. Nothing is reserved
+    /// if only the length field has arrived.
     #[inline]
     pub(crate) fn reserve_for_partial_message(&mut self) -> PgResult<()> {
         let arrived = self.bytes.len();

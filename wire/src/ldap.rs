@@ -23,7 +23,8 @@ pub(crate) struct LdapConfig {
     servers: Vec<(String, u16)>,
     encryption: Encryption,
     mode: BindMode,
-    /// A digest of the options, so that a login checked against one directory or filter is not valid for another.
+    /// A digest of the LDAP options, so that a login checked against one directory or search filter is not accepted for
+    /// a different one.
     pub options_digest: [u8; 32],
 }
 

@@ -49,8 +49,8 @@ impl Listeners {
         Ok(Listeners { tcp, unix: unix.collect::<io::Result<_>>()?, workers })
     }
 
-    /// Returns duplicates of the sockets, and their socket files. While these are held, new clients wait in the backlog
-    /// instead of being refused.
+    /// Returns duplicates of the listening sockets, and their socket files. While the duplicates stay open, new clients
+    /// wait in the listen backlog instead of being refused.
     pub fn duplicate_sockets(&self) -> io::Result<(Vec<OwnedFd>, Vec<Arc<SocketFile>>)> {
         let sockets =
             self.tcp.iter().map(AsFd::as_fd).chain(self.unix.iter().map(|(listener, _)| listener.as_fd()));
@@ -140,13 +140,13 @@ impl ConnectionHost {
         self.port_handlers.push((port, Arc::new(serve)));
     }
 
-    /// Returns a copy of this host for sockets that another machine's router forwards.
+    /// Returns a copy of this connection host, for serving sockets that the router on another machine forwards.
     pub fn with_router(&self, router_id: Option<u16>) -> ConnectionHost {
         ConnectionHost { router_id, ..self.clone() }
     }
 
-    /// Makes current connections close between transactions: those that pass through `router`, or all if it is `None`.
-    /// Returns whether there are any.
+    /// Makes existing connections close as soon as they are between transactions: the ones forwarded by `router`, or
+    /// all if `router` is `None`. Returns whether there are any such connections.
     pub fn drain(&self, router: Option<u16>) -> bool {
         let is_any = self.handover.drain(router);
         if is_any {
@@ -269,8 +269,8 @@ fn is_reserved_descriptor(socket: &OwnedFd) -> bool {
     socket.as_raw_fd() as u64 >= limit - MAX_RESERVED_DESCRIPTORS.min(limit / 4)
 }
 
-/// Rejects a connection for lack of descriptors. It does not wait for the client's first message, which would keep the
-/// descriptor in use.
+/// Rejects a connection because the process is out of file descriptors. It does not wait for the client's first
+/// message, because that would keep the connection's descriptor in use.
 fn reject_connection(socket: &OwnedFd) {
     tracing::warn!("a connection was refused: the limit on open files is nearly reached");
     let error = PgError::report(

@@ -30,8 +30,8 @@ const SLEEPER_INTERRUPTED: u8 = 2;
 #[repr(align(64))]
 pub(crate) struct Reactor {
     epoll: OwnedFd,
-    /// The eventfd that interrupts a thread blocked in epoll. It is edge-triggered and every write causes an event, so
-    /// it is never read.
+    /// The eventfd that interrupts a thread blocked in epoll. It never has to be read, because it is edge-triggered and
+    /// every write causes an event.
     interrupt_fd: OwnedFd,
     sleeper_state: AtomicU8,
     /// The registered sockets, indexed by descriptor.
@@ -60,7 +60,7 @@ struct Readiness {
     is_readable: bool,
     /// Whether the client has closed its sending side, so that no read will block.
     is_read_closed: bool,
-    /// The reader's waker. It is kept between waits because it is almost always the same.
+    /// The waker of the task that reads from the socket. It is kept between waits because it is almost always the same.
     read_waker: Waker,
     is_reader_waiting: bool,
     write_waker: Option<Waker>,
@@ -176,7 +176,8 @@ impl Reactor {
         }
     }
 
-    /// Changes the watched events. The kernel also reports those that are already ready.
+    /// Changes which epoll events are watched for a socket. The kernel then also reports any of these events that are
+    /// already pending.
     fn set_interest(&self, source: &Source, interest: EventFlags) -> io::Result<()> {
         Ok(epoll::modify(&self.epoll, &source.socket, EventData::new_u64(source.token), interest)?)
     }

@@ -1,7 +1,8 @@
 //! The server side of a SCRAM-SHA-256 exchange (RFC 5802, RFC 7677; PostgreSQL's auth-scram.c). It does no I/O: it
 //! takes a client message and returns the response.
 //!
-//! A login that cannot succeed goes through the same steps as any other, and its failure reveals nothing more.
+//! A login that cannot succeed, such as one for an unknown user, goes through the same steps as any other, and its
+//! failure does not reveal the reason.
 
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_session::scram::{KEY_BYTES, Verifier, from_base64, hmac, to_base64};

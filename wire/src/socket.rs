@@ -19,8 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const RECEIVE_BUFFER_BYTES: usize = 64 * 1024;
 
 thread_local! {
-    /// A receive buffer. Safe code cannot receive into the caller's uninitialised buffer, and copying the received
-    /// bytes costs less than zeroing that whole buffer.
+    /// This thread's buffer for receiving from a socket. Safe code cannot receive into the caller's uninitialised
+    /// buffer, and copying the received bytes from here costs less than zeroing that whole buffer.
     static RECEIVE_BUFFER: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(RECEIVE_BUFFER_BYTES));
 }
 
@@ -56,7 +56,7 @@ impl Keepalive {
     }
 }
 
-/// A TCP or Unix-domain socket, which is closed with its last clone.
+/// A TCP or Unix-domain socket. It is closed when the last clone of this handle is dropped.
 #[derive(Clone)]
 pub(crate) struct Socket(Arc<SocketState>);
 
@@ -97,8 +97,8 @@ impl Socket {
         Arc::downgrade(&self.0)
     }
 
-    /// Reads from the socket once. Returns whether that emptied the socket, in which case further data will trigger an
-    /// event.
+    /// Reads from the socket once. Returns whether that emptied the socket, in which case further data will trigger a
+    /// readiness event.
     fn receive(&self, buffer: &mut ReadBuf<'_>) -> Result<bool, Errno> {
         let (socket, room) = (&self.0.registration, buffer.remaining());
         if buffer.initialized().len() == buffer.capacity() {
@@ -129,7 +129,7 @@ impl Socket {
 }
 
 impl TaskMonitor for Weak<SocketState> {
-    /// Notifies the session if its client has disconnected.
+    /// Called while a statement has been running for a long time. Notifies the session if its client has disconnected.
     fn on_long_run(&self, running_for: Duration) {
         let Some(shared) = self.upgrade() else { return };
         if let Some(session) = shared.session.get()

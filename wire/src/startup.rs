@@ -17,7 +17,7 @@ const MAX_STARTUP_PACKET_BYTES: usize = 10_000;
 const CANCEL_REQUEST_CODE: u32 = 80_877_102;
 const SSL_REQUEST_CODE: u32 = 80_877_103;
 const GSS_REQUEST_CODE: u32 = 80_877_104;
-/// From this minor version on, a cancel request's secret may be longer than four bytes.
+/// The protocol minor version from which a cancel request's secret may be longer than four bytes.
 pub const LONG_CANCEL_KEY_MINOR_VERSION: u16 = 2;
 
 /// The request in a connection's first packets.
@@ -59,8 +59,8 @@ pub struct StartupPacket {
 }
 
 impl StartupPacket {
-    /// Removes protocol options from the packet and lowers an unsupported minor version. Returns the
-    /// `NegotiateProtocolVersion` message that reports this, if one is needed.
+    /// Removes protocol options from the startup packet, and lowers an unsupported minor protocol version to a
+    /// supported one. Returns the `NegotiateProtocolVersion` message that tells the client so, if one is needed.
     pub fn negotiate_version(&mut self) -> Option<BytesMut> {
         let options: Vec<_> = self.parameters.extract_if(.., |(name, _)| name.starts_with("_pq_.")).collect();
         if options.is_empty() && self.minor_version <= newest_minor_version() {

@@ -36,7 +36,8 @@ use x509_cert::spki::AlgorithmIdentifierRef;
 const MAX_RECORD_BYTES: usize = 8192;
 /// The ALPN name of PostgreSQL's protocol.
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
-/// The first byte of a TLS handshake. No startup packet is long enough for its length field to begin with this byte.
+/// The first byte of a TLS handshake. It cannot be confused with a startup packet, because a length field that began
+/// with this byte would exceed the maximum packet size.
 pub(crate) const HANDSHAKE_RECORD_TYPE: u8 = 0x16;
 
 /// The server's TLS configuration: its certificate and key, for TLS 1.2 and 1.3.
@@ -109,8 +110,8 @@ impl Tls {
         TlsAcceptor::from(self.config().clone()).accept(stream).await
     }
 
-    /// Performs the handshake of a SQL session. `is_direct` means that there was no SSLRequest, so only ALPN shows that
-    /// the client intends to reach a database.
+    /// Performs the TLS handshake of a SQL session. `is_direct` means that the client sent no SSLRequest first, so only
+    /// ALPN shows that it intends to reach a database.
     pub(crate) async fn accept_session(
         &self,
         mut stream: BufReader<Socket>,
@@ -141,8 +142,8 @@ impl Tls {
     }
 }
 
-/// Loads the key and checks that it matches the certificate. The comparison is done here because rustls cannot parse
-/// X.509 version 1 certificates.
+/// Loads the private key and checks that it matches the certificate. The check is not left to rustls, because rustls
+/// cannot parse X.509 version 1 certificates.
 fn certified_key(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -163,8 +164,8 @@ fn certified_key(
     }
 }
 
-/// Builds the verifier for client certificates. It allows a client without a certificate, and leaves that decision to
-/// `pg_hba.conf`.
+/// Builds the verifier for client certificates. It accepts a client without a certificate, because `pg_hba.conf`
+/// decides whether one is required.
 fn client_verifier(
     authorities: &Path,
     revoked: Option<&Path>,

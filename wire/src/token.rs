@@ -4,12 +4,12 @@
 use redoubt_session::scram::hmac;
 use std::time::SystemTime;
 
-/// How far ahead the clock that issued a token may be. With more skew, the token would stay valid for too long beyond
-/// its lifetime.
+/// How far ahead of this server's clock the clock of a token's issuer may be. With more skew, the token would stay
+/// valid for too long beyond its lifetime.
 const MAX_CLOCK_SKEW_S: u64 = 300;
 const MAX_LIFETIME_S: u64 = 86_400;
 
-/// Issues a token for a role that is valid for `lifetime_s` seconds from now.
+/// Issues an authentication token for a role. The token is valid for `lifetime_s` seconds from now.
 pub fn issue_token(secret: &str, role: &str, lifetime_s: u64) -> String {
     let now_s = now_s();
     append_signature(secret, role, &format!("redoubt2.{now_s}.{}", now_s + lifetime_s))

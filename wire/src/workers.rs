@@ -39,8 +39,8 @@ use watcher::{Activity, CheckRate};
 /// One poll of a connection's task counts as slow if it takes this long. When a slow task runs again, another thread is
 /// woken to poll the sockets meanwhile.
 const SLOW_RUN_US: u64 = 100;
-/// The number of task executions after which a worker polls the sockets and the unattended run queues, even if its own
-/// queue never empties.
+/// The number of task executions after which a worker polls the sockets and checks the run queues that no worker is
+/// serving, even if its own queue never empties.
 const RUNS_BETWEEN_POLLS: u64 = 256;
 /// How long a stopping server waits for running statements.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +61,8 @@ struct TaskMetadata {
 
 /// The interface through which the pool's monitoring thread checks on a task that is running.
 pub(crate) trait TaskMonitor: Send + Sync + 'static {
-    /// Called periodically while one poll of the task takes long, with its duration so far.
+    /// Called periodically while one poll of the task is taking a long time. The argument is the poll's duration so
+    /// far.
     fn on_long_run(&self, _running_for: Duration) {}
 
     fn session(&self) -> Option<redoubt_session::SessionHandle> {
@@ -81,12 +82,12 @@ struct Pool {
     reactor: Arc<Reactor>,
     activity: Activity,
     state: Mutex<State>,
-    /// How many more threads may take a worker slot and run tasks. It is negative after the limit was lowered. Changed
-    /// only under the mutex.
+    /// How many more threads may take a worker slot and run tasks. It can be negative after the slot limit is lowered.
+    /// Changed only under the pool's mutex.
     available_slots: AtomicIsize,
     /// Whether a thread has just been woken or started to run tasks, and has not checked the run queues yet.
     is_thread_starting: AtomicBool,
-    /// Whether the pool is stopping, and a thread is waiting on [`Pool::worker_idle`].
+    /// Whether the pool is stopping, in which case the stopping thread is waiting on [`Pool::worker_idle`].
     is_stopping: AtomicBool,
     is_stopped: AtomicBool,
     admission: Arc<AdmissionQueue>,

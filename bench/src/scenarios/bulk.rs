@@ -12,7 +12,8 @@ const SETUP_SQL: &str = "DROP TABLE IF EXISTS items, copied;
 const CHECKSUM_QUERY: &str =
     "SELECT count(*), sum(amount), max(label) FROM (TABLE items UNION ALL TABLE copied) t";
 
-/// The named statements, in execution order. `$rows` is the table's row count, and `$file` is a file on the client.
+/// The statements to measure, as (name, SQL), in execution order. `$rows` stands for the table's row count, and `$file`
+/// for a file on the client.
 const STATEMENTS: [(&str, &str); 12] = [
     (
         "INSERT SELECT",

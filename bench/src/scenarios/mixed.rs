@@ -16,7 +16,7 @@ const RATE_OPTION: &str = "--rate=300";
 const SETUP_SQL: &str = "DROP TABLE IF EXISTS entries, copied;
     CREATE TABLE entries (id int8, account int, note text) WITH (autovacuum_enabled = off)";
 
-/// The named jobs, in execution order. `$rows` is the table's row count.
+/// The benchmark's jobs, as (name, SQL), in execution order. `$rows` stands for the table's row count.
 const JOBS: [(&str, &str); 7] = [
     ("no job", "SELECT"),
     (

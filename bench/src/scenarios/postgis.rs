@@ -24,7 +24,7 @@ const LOAD_SQL: &str = "
     FROM generate_series(0, 10000) n, radians(n % 10000 * 0.036) angle,
         abs(1000 + 100 * sin(7 * angle) + 20 * sin(61 * angle) + hashint4(n % 10000) / 5e9) reach";
 
-/// The named search queries. `:x` and `:y` are between 0 and 999.
+/// The search queries, as (name, SQL). The variables `:x` and `:y` are between 0 and 999.
 const SEARCH_QUERIES: [(&str, &str); 5] = [
     ("nearest ten", "SELECT sum(id) FROM (SELECT id FROM points ORDER BY geom <-> ST_Point(600000 + 1000 * :x, 6000000 + 1000 * :y, 3857) LIMIT 10) p"),
     ("nearest ten on the globe", "SELECT sum(id) FROM (SELECT id FROM points ORDER BY geog <-> geography(ST_Point(5 + 0.01 * :x, 45 + 0.01 * :y)) LIMIT 10) p"),
@@ -36,7 +36,8 @@ const SEARCH_QUERIES: [(&str, &str); 5] = [
          FROM points WHERE geom && ST_TileEnvelope(10, 530 + :x / 50, 335 + :y / 50)) p",
     ),
 ];
-/// The named jobs. Each returns one number, rounded to the precision at which both servers must agree.
+/// The benchmark's jobs, as (name, SQL). Each returns one number, rounded to the precision at which both servers must
+/// agree.
 const JOBS: [(&str, &str); 3] = [
     ("points in polygons", "SELECT count(*) FROM areas a JOIN points p ON ST_Contains(a.geom, p.geom)"),
     ("union", "SELECT round(ST_Area(ST_Union(geom)) / 1e6) FROM discs"),

@@ -34,7 +34,7 @@ struct LoadResult {
 /// Returns the memory available to a server, its clients and the kernel's page cache together. For a single server,
 /// this is two fifths of the data size.
 pub(super) fn memory_bytes(name: ServerKind, scale: u32) -> u64 {
-    /// The minimum amount of memory. PostgreSQL's backends need most of it.
+    /// The minimum amount of memory that a server is given. PostgreSQL's backends need most of it.
     const MIN_MEMORY_BYTES: u64 = 1_200_000_000;
     let zones = if matches!(name, ServerKind::Embedded | ServerKind::PgSingle) { 1 } else { 3 };
     zones * MIN_MEMORY_BYTES.max(6_000_000 * u64::from(scale))

@@ -10,7 +10,8 @@ use redoubt_conformance::members::kill_9;
 pub const SCENARIO: Scenario =
     Scenario { name: "volume", size: ScenarioSize { seconds: 5, rounds: 8, scale: 50 }, measure };
 
-/// Settings under which the caches are full after the first round, and a killed node is not restarted.
+/// Settings under which the caches are already full after the first round, and a killed node is not restarted
+/// automatically.
 const SETTINGS: [&str; 4] = [
     "shared_buffers=256MB",
     "redoubt.file_cache_size=512MB",

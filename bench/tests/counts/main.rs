@@ -35,7 +35,7 @@ const MAX_ATTEMPTS: usize = 3;
 const INSERT_LOAD_NAME: &str = "insert";
 const INSERT_SCRIPT: &str = "INSERT INTO numbered (n) VALUES (1);\n";
 
-/// The load and protocol of each case. All loads but one are built into pgbench.
+/// The workload and query protocol of each measured case. All workloads but one are built into pgbench.
 const CASES: [(&str, &str); 7] = [
     (INSERT_LOAD_NAME, "extended"),
     ("tpcb-like", "simple"),
@@ -49,7 +49,7 @@ const CASES: [(&str, &str); 7] = [
 /// The contents of `bench/ceilings.json`.
 #[derive(Serialize, Deserialize)]
 struct RecordedLimits {
-    /// The limits used by `conformance/tests/server/round_trips.rs`.
+    /// The limits on storage round trips and bytes, which `conformance/tests/server/round_trips.rs` uses.
     #[serde(flatten)]
     storage: serde_json::Map<String, serde_json::Value>,
     transactions: Vec<TransactionCost>,

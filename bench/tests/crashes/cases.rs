@@ -83,7 +83,7 @@ const COMMIT_SCRIPTS: &[ScriptTemplate] = &[
     ),
 ];
 
-/// The statements that a procedure runs after its COMMIT.
+/// Scripts with the statements that a procedure runs after its COMMIT.
 const AFTER_COMMIT_SCRIPTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "", "DO"),
     (ALL_PROTOCOLS, "", "RAISE 'told';", "told"),
@@ -192,8 +192,8 @@ const DEPENDENT_SCRIPTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "SELECT 1/(id - #) FROM t WHERE id = #", "by zero"),
 ];
 
-/// Like `DEPENDENT_SCRIPTS`, but for the first statement of a transaction, whose snapshot contains only durable
-/// commits.
+/// Like `DEPENDENT_SCRIPTS`, but each script is the first statement of a transaction. That statement's snapshot
+/// contains only durable commits.
 const DEPENDENT_FIRST_STATEMENTS: &[ScriptTemplate] = &[
     (SOCKET_PROTOCOLS, "BEGIN", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
     (

@@ -149,7 +149,7 @@ fn run_schedule(suite: &Suite, mut run: SuiteRun) -> Result<Vec<FileRun>, String
     Ok(files)
 }
 
-/// Returns the number of files that pass on a server with the default settings.
+/// Returns the number of test files that pass with the server's default settings, in which `redoubt.strict` is off.
 fn count_passing_without_strict(
     suite: &Suite,
     home: &Path,

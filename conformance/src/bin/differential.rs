@@ -48,7 +48,7 @@ struct Options {
 enum Deployment {
     New,
     WithReplicas,
-    /// Starts on this archived data directory from an earlier release.
+    /// Redoubt starts on this archived data directory from an earlier release.
     OldDirectory(PathBuf),
     WithSwitchovers {
         seed: u64,
@@ -64,7 +64,8 @@ struct AuxiliaryServers {
 }
 
 impl Options {
-    /// Returns the deployment that the options require, if any.
+    /// Returns the server setup that the options require, if any: one with switchovers, or one on an earlier release's
+    /// data directory.
     fn deployment(&self, seed: u64) -> Option<Deployment> {
         let switching =
             self.switchover_interval.map(|interval| Deployment::WithSwitchovers { seed, interval });

@@ -124,7 +124,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Runs the message in both executors and records the outcome, if it is a query.
+    /// If the message is a query, runs it in both executors and records the outcome.
     fn compare_executors(&mut self, message: &[u8]) -> Result<()> {
         let text = String::from_utf8_lossy(&message[5..]);
         let text = text.trim_end_matches('\0').trim();

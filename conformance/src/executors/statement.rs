@@ -118,7 +118,7 @@ pub(super) fn is_query(text: &str) -> bool {
     first.is_some_and(|(token, _)| ["select", "values", "with", "table"].contains(&token.as_str()))
 }
 
-/// Whether there is more than one statement in a message.
+/// Whether the text of a query message contains more than one statement.
 pub(super) fn is_multi_statement(text: &str) -> bool {
     let mut tokens = Tokens::new(text).skip_while(|(token, _)| token != ";");
     tokens.any(|(token, _)| token != ";")
@@ -137,7 +137,8 @@ pub(super) enum RequiredOrder {
     /// The rows are sorted by these result columns, given by name or number. Rows that are equal in them may be in any
     /// order.
     By(Vec<String>),
-    /// The rows are sorted by other expressions, so both results must have exactly the same order.
+    /// The rows are sorted by expressions other than result columns, so the two compared results must have exactly the
+    /// same order.
     Exact,
 }
 
@@ -187,8 +188,8 @@ pub(super) fn with_sort_key_columns(text: &str) -> Option<String> {
     Some(format!("{}{columns}{rest}{}", &text[..from], &text[copied..]))
 }
 
-/// Returns the result column that an ORDER BY key refers to, if the key is just that column or repeats its window
-/// function call.
+/// Returns the result column that an ORDER BY key refers to, if the key is just that column or repeats that column's
+/// window function call.
 fn result_column_for_key(key: &[&str], before: &[&str]) -> Option<String> {
     let end = key.iter().position(|token| ["asc", "desc", "nulls"].contains(token)).unwrap_or(key.len());
     let is_word = |word: &str| word.chars().all(|c| c.is_alphanumeric() || c == '_');

@@ -24,8 +24,8 @@ use table::Table;
 /// SQL that returns and deletes the rows logged by the test triggers that were added to tables.
 pub(super) const DRAIN_TRIGGER_LOG_SQL: &str = "DELETE FROM ageing.log RETURNING *";
 
-/// SQL that discards the cached plans of a PostgreSQL session. Without it, the session's trigger functions fail after a
-/// column of their table changes its type.
+/// SQL that discards the cached plans of a PostgreSQL session. Without it, the session's trigger functions would fail
+/// after the type of a column of their table is changed.
 pub(super) const DISCARD_PLANS_SQL: &str = "DISCARD PLANS";
 
 /// The number of random table changes (steps) before a logical replication subscription is first created. The delay
@@ -80,8 +80,8 @@ impl TableAger {
         })
     }
 
-    /// Returns a random argument for SET ROLE. The role `bound` has the table owner's privileges, but is subject to
-    /// policies.
+    /// Returns a random argument for SET ROLE. The role `bound` has the table owner's privileges, but is subject to row
+    /// security policies.
     pub(super) fn random_role(&mut self) -> &'static str {
         if self.rng.chance(40) { "bound" } else { "NONE" }
     }
@@ -222,7 +222,7 @@ impl TableAger {
         Ok(fits.then_some(Step { kind, sql, response }))
     }
 
-    /// Runs on Redoubt a step that has run on PostgreSQL, and compares the responses.
+    /// Runs a step on Redoubt after it has run on PostgreSQL, and compares the responses.
     fn run_on_redoubt(&mut self, step: Step, tally: &mut ComparisonTally) -> Result<(), String> {
         let answer = run_statement(&mut self.sessions.redoubt, &step.sql);
         tally.ageing_history.push(step.sql.clone());

@@ -39,8 +39,8 @@ const MERGE_TARGETS: &[&str] =
 /// when MERGE moves them to another partition.
 const DELETE_MOVED_ROW_AUDITS_SQL: &str =
     "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
-/// Finds the generated columns of the inheritance parent. PostgreSQL 15 leaves them NULL when MERGE inserts into a
-/// parent that has statement triggers for UPDATE.
+/// A query for the generated columns of the inheritance parent table `base`. PostgreSQL 15 leaves them NULL when MERGE
+/// inserts into a parent that has statement triggers for UPDATE.
 const PARENT_GENERATED_COLUMNS_SQL: &str =
     "SELECT attname FROM pg_attribute WHERE attrelid = 'base'::regclass AND attgenerated <> ''";
 const PLAN_METHODS: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
@@ -256,7 +256,7 @@ impl ChangeGenerator {
         text.replacen(several, "a = (SELECT ", text.matches(several).count().saturating_sub(1))
     }
 
-    /// Returns a FROM item with the alias `s`, in which `k` is unique.
+    /// Returns a random FROM item with the alias `s`, whose column `k` is unique.
     fn random_source(&mut self) -> String {
         match self.rng.below(7) {
             0 | 1 => format!("{} s", self.rng.pick(KEYED_TARGETS)),

@@ -1,4 +1,5 @@
-//! Random planner hints, which must not change any result. PostgreSQL treats them as a comment.
+//! Adds random planner hints to statements. The hints must not change any result, and PostgreSQL treats them as a
+//! comment.
 
 use crate::raw_client::RawClient;
 use crate::rng::SeededRng;
@@ -31,7 +32,8 @@ const HINT_SETTINGS: &[&str] = &[
 pub(super) struct HintGenerator(SeededRng);
 
 impl HintGenerator {
-    /// Enables hints in a superuser's Redoubt session. Earlier releases reject the LOAD and ignore hints.
+    /// Creates the generator, and enables hints in a superuser's Redoubt session with LOAD. Earlier releases reject the
+    /// LOAD and ignore hints.
     pub(super) fn new(ours: &mut RawClient, seed: u64) -> HintGenerator {
         ours.query("LOAD 'pg_hint_plan'");
         HintGenerator(SeededRng::new(seed))
@@ -79,7 +81,7 @@ impl HintGenerator {
     }
 }
 
-/// Returns a random join order of the names, as nested pairs.
+/// Returns a random join order for the given relation names, as nested pairs.
 fn random_join_order(rng: &mut SeededRng, names: &[&str]) -> String {
     if let [name] = names {
         return (*name).into();

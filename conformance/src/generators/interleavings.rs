@@ -25,7 +25,8 @@ const PLAN_METHODS: &[&str] =
     &["seqscan", "indexscan", "bitmapscan", "nestloop", "hashjoin", "mergejoin", "hashagg"];
 
 struct InterleavingRun {
-    /// The sessions that set up the tables, read them, and check which session is blocked.
+    /// The observer sessions, one per server. They set up the tables, read them, and check which other session is
+    /// blocked.
     observer: SessionPair,
     /// The two test sessions, each with a connection to PostgreSQL and one to Redoubt.
     sessions: [[Session; 2]; 2],

@@ -73,7 +73,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
     ageing.unsubscribe(tally)
 }
 
-/// Returns the statements that recreate a table and insert the rows for which it has a partition.
+/// Returns the statements that recreate a partitioned table, and insert those rows for which the table has a partition.
 fn recreate_table_sql(
     rng: &mut SeededRng,
     name: &str,

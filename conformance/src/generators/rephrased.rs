@@ -12,7 +12,7 @@ pub const GENERATOR: Generator = Generator { name: "rephrased", default_cases: 2
 const CASES_PER_AGEING: usize = 5;
 const HINTED_FORM_COUNT: usize = 4;
 
-/// The plan methods that an `enable_` setting can switch off.
+/// The planner methods that can be switched off with an `enable_*` setting.
 const PLAN_METHODS: &[&str] = &[
     "bitmapscan",
     "hashagg",
@@ -157,7 +157,8 @@ fn query_forms(
 }
 
 impl QueryForm {
-    /// Runs the statements and returns the first comparison that is not `Same`, if any.
+    /// Runs this form's statements, and compares their responses with `expected`. Returns the first comparison that is
+    /// not `Same`, or else `Same`.
     fn check(&self, client: &mut RawClient, expected: &[Vec<Message>]) -> Result<Comparison, String> {
         let set_up = run_query(client, &format!("BEGIN; {}", self.set_up))?;
         let has_failed = set_up.iter().any(|message| message.kind == b'E');

@@ -28,8 +28,8 @@ const TABLES_PER_ROUND: usize = 3;
 /// writer and their results are compared with the writer's. The recorded queries are split into this many sets, and
 /// each sync point runs one set.
 const MIN_SYNC_POINTS: usize = 4;
-/// The number of scans needed to cache a table. The column cache loads a changed block only after eight scans have read
-/// its page.
+/// The number of scans after which a table is in the column cache. The cache loads a changed block only after eight
+/// scans have read its page.
 const SCANS_UNTIL_CACHED: usize = 9;
 const LIST_TABLES_SQL: &str = "SELECT oid::regclass FROM pg_class \
     WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence <> 't' AND oid >= 16384";
@@ -57,8 +57,8 @@ struct ReplicaSessions {
     rng: SeededRng,
     /// The queries that the generator has recorded since they were last run on the replicas.
     recorded_queries: Vec<Query>,
-    /// Full scans of the tables being changed. They run at every comparison with the replicas, so that the column cache
-    /// contains the tables.
+    /// Queries that fully scan the tables being changed. They run at every comparison with the replicas, so that the
+    /// tables are loaded into the column cache.
     table_scans: Vec<Query>,
     sync_point_count: usize,
     /// The statements run so far in the current round of replica checks.
@@ -88,8 +88,8 @@ impl ReplicaChecker {
         }
     }
 
-    /// Runs the recorded queries on the replicas while some of these tables change. No other session may be in a
-    /// transaction.
+    /// Runs the recorded queries on the replicas while transactions change some of `tables`. No other session may be in
+    /// a transaction.
     pub(super) fn run_round(&mut self, tables: &[&str], tally: &mut ComparisonTally) -> Result<(), String> {
         let sessions = self.0.as_mut().filter(|sessions| !sessions.recorded_queries.is_empty());
         sessions.map_or(Ok(()), |sessions| sessions.run_round(tables, tally))

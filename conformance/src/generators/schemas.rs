@@ -178,7 +178,7 @@ pub struct DdlGenerator {
     rng: SeededRng,
     /// For each entry of [`RENAMINGS`], the step that gave the object its current name.
     last_rename_steps: Vec<usize>,
-    /// For each definition, a statement that uses it and the step that created it.
+    /// For each defined object, a statement that uses it and the number of the step that created it.
     usage_statements: Vec<(&'static str, usize)>,
 }
 

@@ -36,8 +36,8 @@ pub const ROW_LOCKS_GENERATOR: Generator = Generator {
     run: |servers, seed, cases, tally| run("row_locks", servers, seed, cases, tally),
 };
 
-/// The interval, in cases, at which a table gets random schema changes and maintenance. Such a case is followed by `ctl
-/// check`.
+/// Once in this many test cases, a table gets random schema changes and maintenance. `ctl check` runs after such a
+/// case.
 const CASES_PER_AGEING: usize = 10;
 const AGEING_STEP_COUNT: usize = 6;
 /// The prefix of the first line of a printed case.

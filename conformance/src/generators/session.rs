@@ -35,7 +35,7 @@ impl Session {
         self.send_messages(encode_message(b'Q', &[statement.as_bytes(), b"\0"].concat()))
     }
 
-    /// Sends messages to which the server responds with exactly one ReadyForQuery.
+    /// Sends a batch of protocol messages. The batch must make the server respond with exactly one ReadyForQuery.
     pub(super) fn send_messages(&mut self, messages: Vec<u8>) -> Result<(), String> {
         self.requests.send(messages).map_err(|_| CONNECTION_CLOSED_MESSAGE.into())
     }

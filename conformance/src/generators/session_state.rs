@@ -22,8 +22,8 @@ const AFTER_LOGIN_SQL: &str =
     "SELECT setseed(0.25), nextval('single'), nextval('cached'); SET TimeZone = 'UTC';
     PREPARE p AS SELECT 1";
 
-/// Changes of the role's defaults, which apply only to later logins. Their values differ from all those that SET
-/// assigns.
+/// ALTER ROLE statements that change the test role's default settings, which apply only to later logins. Their values
+/// differ from all values that the test assigns with SET.
 const ROLE_CHANGES: &[&str] = &[
     "ALTER ROLE mover {|IN DATABASE postgres} SET work_mem = '{1|2}MB'",
     "ALTER ROLE mover SET lock_timeout = '{71|72}s'",
@@ -56,8 +56,8 @@ const STEP_TEMPLATES: &[&str] = &[
     "NOTIFY {news|alerts}, '{d|e}'",
 ];
 
-/// Queries that show the session's state. They run before each step, so no notification is pending when the step
-/// begins.
+/// Queries that show the session's state. They run before each step, which also ensures that no notification is pending
+/// when the step begins.
 const SESSION_STATE_SQL: &str = "
     SELECT name, setting, reset_val, source FROM pg_settings
         WHERE name IN ('work_mem', 'lock_timeout', 'application_name') ORDER BY 1;

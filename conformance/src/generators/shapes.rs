@@ -15,7 +15,7 @@ use random::{CoordinateSpace, random_dimension_suffix, random_shape};
 
 pub const GENERATOR: Generator = Generator { name: "shapes", default_cases: 200, run };
 
-/// The interval, in cases, at which a shape is chosen as the argument of an index search.
+/// A new shape is chosen as the argument of index searches once in this many cases.
 const CASES_PER_SEARCH_SHAPE: usize = 10;
 const CASES_PER_AGEING: usize = 5;
 

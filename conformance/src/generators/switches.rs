@@ -4,7 +4,8 @@ use crate::raw_client::RawClient;
 use crate::rng::SeededRng;
 use crate::side_by_side::{query_rows, rows_as_text};
 
-/// Lists the settings that enable rewrites. The list comes from the server, so a new setting is tested automatically.
+/// A query that lists the settings that enable planner rewrites. The list comes from the server, so a new setting is
+/// tested automatically.
 pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
 
 /// Planner settings that are off by default. The test switches them on in the runs in which it may switch other planner
@@ -43,8 +44,8 @@ impl PlannerSwitches {
         }
     }
 
-    /// Returns statements that switch off random settings, or none half of the time. PostgreSQL accepts the settings as
-    /// placeholders.
+    /// Returns statements that switch off random planner settings. Half of the time, it switches off none. PostgreSQL
+    /// accepts the settings as placeholders and ignores them.
     pub(super) fn random_settings(&mut self) -> String {
         let percent = *self.rng.pick(&[0, 0, 20, 60]);
         let off = self.names.iter().filter(|_| self.rng.chance(percent));

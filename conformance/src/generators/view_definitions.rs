@@ -9,13 +9,14 @@ use crate::side_by_side::{
 /// The SQLSTATE that CREATE VIEW raises for a column of a pseudo-type, such as `record`.
 const INVALID_TABLE_DEFINITION: &str = "42P16";
 
-/// A Redoubt session that checks view definitions. It is separate from the generator's session, so that the latter
-/// keeps its cached plans.
+/// A Redoubt session that checks view definitions. It is separate from the generator's session, so that the generator's
+/// session keeps its cached plans.
 pub(super) struct ViewChecker {
     client: RawClient,
     /// Whether the definition is pretty-printed. This alternates between checks.
     is_pretty: bool,
-    /// Whether checks are disabled, because their temporary views would prevent every switchover.
+    /// Whether the view definition checks are disabled, because the temporary views that they create would prevent
+    /// every switchover.
     is_disabled: bool,
 }
 

@@ -36,7 +36,7 @@ const QUERY_TEMPLATES: &[&str] = &[
 #[derive(Default)]
 struct FromItem {
     text: String,
-    /// The names of its columns, which may contain duplicates.
+    /// The names of the FROM item's columns. The list may contain duplicates.
     columns: Vec<String>,
     /// The relations that can qualify a column, each with its columns.
     relations: Vec<(String, Vec<String>)>,
@@ -139,7 +139,7 @@ impl RandomQueries {
         if self.rng.chance(30) { self.with_alias(joined) } else { joined }
     }
 
-    /// Hides the relations of an item behind an alias, which may rename its first column.
+    /// Hides the relations of a FROM item behind an alias. The alias sometimes renames the item's first column too.
     fn with_alias(&mut self, FromItem { mut text, mut columns, .. }: FromItem) -> FromItem {
         let alias = self.next_alias();
         text += &format!(" {alias}");

@@ -9,7 +9,7 @@ pub(super) const TABLE_NAMES: &[&str] = &["s1", "s2", "s3", "parts", "elder", "b
 const OPERATORS: &[&str] = &["=", "=", "=", "=", "<", ">=", "<>"];
 const MAX_DEPTH: usize = 3;
 
-/// Planner settings to choose from. PostgreSQL accepts Redoubt's own setting as a placeholder.
+/// Planner settings to choose from. PostgreSQL accepts the Redoubt-specific setting as a placeholder and ignores it.
 pub(super) const SETTINGS: &[&str] = &[
     "",
     "",
@@ -41,8 +41,8 @@ impl RandomQueries {
         format!("{settings} {statement}")
     }
 
-    /// Returns statements that change a fresh copy of a table and then show it. The new values do not depend on which
-    /// row of a join comes first.
+    /// Returns statements that change a fresh copy of a table and then show its rows. The new values do not depend on
+    /// which row of a join comes first.
     fn random_modification(&mut self) -> String {
         let (table, name) = (*self.rng.pick(&["scratch", "scratch_parts"]), self.next_alias());
         let own = [format!("{name}.a"), format!("{name}.b")];

@@ -7,7 +7,7 @@ use super::nesting::SETTINGS;
 
 /// Tables with the integer columns `a` and `b`.
 const TABLE_NAMES: &[&str] = &["t1", "t2", "s1", "s2", "parts", "elder"];
-/// Settings that select the executor. PostgreSQL accepts them as placeholders.
+/// Settings that select Redoubt's executor. PostgreSQL accepts them as placeholder settings and ignores them.
 const EXECUTOR_SETTINGS: &[&str] = &["executor = row", "executor = datafusion", "datafusion_above_cost = 0"];
 
 impl RandomQueries {
@@ -57,7 +57,7 @@ impl RandomQueries {
     }
 
     /// Returns FROM and WHERE clauses, and the values that can be selected from them. Values used in join conditions
-    /// are listed twice.
+    /// are listed twice, so that they are picked more often.
     fn random_from_and_where(&mut self) -> (String, Vec<String>) {
         let (mut from, mut columns) = self.random_sorted_input();
         let mut conditions = vec!["true".to_string()];

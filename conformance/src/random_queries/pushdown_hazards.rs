@@ -17,7 +17,8 @@ const NUMERIC_ENTRIES_TEMPLATE: &str = "entries e {WHERE source > 0|WHERE given 
     |JOIN sources USING (source) WHERE is_numeric|WHERE source IN (SELECT source FROM sources WHERE is_numeric)\
     |WHERE NOT EXISTS (SELECT FROM sources o WHERE o.source = e.source AND NOT is_numeric)}";
 
-/// Subqueries that return the key `@`, a number as text, and an integer. PostgreSQL pulls none of them up.
+/// Templates of subqueries that each return three columns: the key `@`, a number as text, and an integer. PostgreSQL
+/// pulls up none of these subqueries.
 const SUBQUERY_TEMPLATES: &[&str] = &[
     "SELECT DISTINCT @, given, {0|source} FROM <numbers>",
     "SELECT DISTINCT ON (@) @, given, id FROM {entries|<numbers>} ORDER BY @, id DESC",

@@ -10,7 +10,7 @@ const COMPARISON_TYPES: &[&str] =
 const EXECUTIONS_PER_STATEMENT: usize = 3;
 
 impl RandomQueries {
-    /// Returns the statements that repeat one query, in reverse order.
+    /// Returns statements that run one query repeatedly with different values. They are in reverse order of execution.
     pub(super) fn repeated_statements(&mut self) -> Vec<String> {
         let query = self.query_with_parameters();
         let prepared = self.rng.chance(50).then(|| self.next_alias());

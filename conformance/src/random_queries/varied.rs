@@ -60,7 +60,7 @@ impl RandomQueries {
         }
     }
 
-    /// Returns a condition that may be NULL, false or true when a column is NULL.
+    /// Returns a random condition that, depending on its form, evaluates to NULL, false or true when a column is NULL.
     pub(super) fn random_null_test(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
         let (column, other) = (self.rng.pick(own), self.random_operand(&[own, outer].concat()));
         let (operator, quantifier) =

@@ -5,8 +5,8 @@ use super::RandomQueries;
 use super::nesting::{SETTINGS, TABLE_NAMES};
 
 const MAX_DEPTH: usize = 2;
-/// Settings that favour an index lookup for each outer row. The tables are so small that lookups only pay off if rows
-/// are expensive.
+/// Settings that favour an index lookup for each outer row. The tables are so small that the planner chooses lookups
+/// only if `cpu_tuple_cost` is high.
 pub(super) const FAVOUR_LOOKUPS_SQL: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin = off; SET enable_mergejoin = off; \
                         SET redoubt.executor = row;";
 

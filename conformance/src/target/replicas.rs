@@ -11,12 +11,12 @@ const WRITER_ARGUMENTS: &str = "--processes --readers=1 --copies=1 -carchive_mod
     -credoubt.writer_lease_ms=120000 -credoubt.reader_timeout_s=600";
 
 impl TestServer {
-    /// The number of ports that [`Target::start_with_replicas`] needs: the cluster address, the reader address and two
-    /// instances.
+    /// The number of ports that [`TestServer::start_with_replicas`] needs: one each for the cluster address, the reader
+    /// address and two instances.
     pub const PORT_COUNT_WITH_READER: u16 = 4;
 
-    /// Starts the server on a fresh directory, with a reader. Returns a proxy that switches over about once in
-    /// `interval` requests.
+    /// Starts the server on a fresh directory, with a reader. Returns a proxy that triggers a switchover about once
+    /// every `interval` requests.
     pub fn start_with_switchovers(&mut self, seed: u64, interval: usize) -> Result<SwitchoverProxy, String> {
         let ServerKind::Redoubt(binary) = &self.kind else { return Err("only Redoubt switches over".into()) };
         let binary = binary.clone();

@@ -10,7 +10,8 @@ const CREATE_TABLE_SQL: &str = "CREATE TABLE t (id int PRIMARY KEY, small int2, 
     INSERT INTO t SELECT g, nullif(g % 7, 3), g::int8 * g * g, nullif(g % 5000, 17) * 1.01, round(g / 7.0, g % 3),
         date '2000-01-01' + g / 20, 'k' || nullif(g % 5, 0), (g % 11)::text, 'né ' || md5(g::text) || md5(g || '')
     FROM generate_series(1, 20000) g; ANALYZE t";
-/// A cache size at which no row group fits in memory, so that the cache file is used.
+/// The argument that makes the column cache too small for any row group to fit in memory, so that the cache file is
+/// used.
 const TINY_COLUMN_CACHE_ARG: &str = "-credoubt.column_cache=100kB";
 const USE_DATAFUSION_SQL: &str = "SET redoubt.executor = datafusion;";
 

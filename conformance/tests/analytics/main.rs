@@ -94,7 +94,8 @@ fn a_million_rows_in_both_executors() {
     check_memory_bound(&server);
 }
 
-/// Runs every twelfth query, and checks that the results appear in the same order in PostgreSQL's output.
+/// Runs every twelfth query, and checks that their results appear, in the same order, within PostgreSQL's output for
+/// all queries.
 fn check_sample_of_queries(server: &Server) {
     let (expected, mut settings) = (format!("\n{}", read_script("queries.out")), String::new());
     let mut rest = expected.as_str();
@@ -187,7 +188,8 @@ fn check_memory_bound(server: &Server) {
     assert_eq!(server.psql(&format!("{few} {sql}")), "1000000");
 }
 
-/// Checks that a nested loop works when its inner side does not fit in memory. It then runs the inner side again.
+/// Checks that a nested loop works when its inner side does not fit in memory. In that case the loop executes the inner
+/// side again instead of keeping its rows.
 #[test]
 fn a_nested_loop_spills_whatever_its_inner_side_is() {
     let server = Server::start(&scratch_dir("analytics-rerun").join("data"));

@@ -1,4 +1,4 @@
-//! Tests sorts that the planner omits, or performs on another column that is known to be equal.
+//! Tests sorts that the planner omits, or that it performs on another column that is known to equal the sort key.
 
 use redoubt_conformance::{Server, scratch_dir};
 

@@ -120,8 +120,8 @@ fn groups_spill() {
     assert!(error.is_err_and(|error| error.contains("exceeds temp_file_limit")));
 }
 
-/// Checks that each query uses a temporary file with the first memory size, and matches the row executor's result with
-/// every size.
+/// Checks that each query matches the row executor's result with every DataFusion memory limit in `memories`, and
+/// spills to a temporary file with the first limit.
 fn check_spilling(server: &Server, memories: &[&str], queries: &[String]) {
     let with = |settings: &str| -> Vec<String> {
         queries.iter().map(|query| format!("SET {settings}; {query}")).collect()

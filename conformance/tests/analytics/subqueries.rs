@@ -4,7 +4,7 @@ use crate::{assert_same, read_script, run_script};
 use redoubt_conformance::{Server, scratch_dir};
 
 const FORCE_DATAFUSION_SQL: &str = "SET redoubt.executor = datafusion";
-/// A setting with which `auto` uses DataFusion wherever it can.
+/// SQL for a setting with which the executor choice `auto` uses DataFusion wherever it can.
 const PREFER_DATAFUSION_SQL: &str = "SET redoubt.datafusion_above_cost = 0";
 
 /// SQL that creates the test tables. `o` has the outer rows, and `u` has a unique key. `v` has rows that cause a

@@ -1,4 +1,4 @@
-//! Tests slots, subscriptions and standbys whose LSNs belong to another branch of the history.
+//! Tests replication slots, subscriptions and standbys whose LSNs belong to another branch of the volume's history.
 
 use crate::regions::start_standby;
 use crate::{DataDir, archive_folder, copy_dir, create_clone, restore, run_redoubt, start, wait_until};
@@ -20,7 +20,7 @@ fn start_publisher(home: &DataDir) -> Server {
     server
 }
 
-/// Inserts a row, and returns the LSN of a client that has received it.
+/// Inserts a row, and returns the LSN that a logical replication client would be at after receiving that row.
 fn insert_and_get_lsn(server: &Server, i: i32) -> String {
     server.psql(&format!("INSERT INTO t VALUES ({i})"));
     server.psql("SELECT max(lsn) FROM pg_logical_slot_peek_changes('s', NULL, NULL)")

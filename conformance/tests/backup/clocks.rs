@@ -17,7 +17,8 @@ fn start(home: &DataDir, clock: &ShiftedClock) -> Server {
     server
 }
 
-/// Inserts a row, and returns a time just after the commit, between two of the archiver's clock readings.
+/// Inserts a row, and returns a time just after the commit. WAL switches before and after make the archiver read its
+/// clock on both sides of that time.
 fn insert_and_get_time(server: &Server, row: &str) -> String {
     server.psql(&format!(
         "SELECT pg_switch_wal(); CREATE TABLE IF NOT EXISTS t (s text); INSERT INTO t VALUES ('{row}')"

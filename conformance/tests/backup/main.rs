@@ -79,7 +79,7 @@ fn restore(from: &Path, target: &[&str], to: &Path) -> Result<String, String> {
     run_redoubt(&[&["restore", "--from", from.to_str().expect("UTF-8")], target].concat(), to)
 }
 
-/// Restores to a target, and runs a query on the restored server.
+/// Restores an archive to the restore target given by the options in `target`, and runs a query on the restored server.
 fn query_restored(from: &Path, target: &[&str], sql: &str) -> String {
     let home = DataDir::new("restored");
     restore(from, target, &home.0).unwrap_or_else(|error| panic!("{target:?}: {error}"));
@@ -140,7 +140,8 @@ fn archive_objects(folder: &Path, kind: &str) -> Vec<PathBuf> {
     paths
 }
 
-/// Commits `sql`, and returns the log object that contains it. That object is not the newest.
+/// Commits `sql`, and returns the archived log object that contains the commit. A later object is archived too, so that
+/// the returned one is not the newest.
 fn archive_commit(server: &Server, sql: &str) -> PathBuf {
     server.psql(&format!("{sql}; COMMIT; SELECT pg_switch_wal()"));
     let name = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");

@@ -1,4 +1,4 @@
-//! Tests that small log objects are merged without changing the state at any point in time.
+//! Tests that small log objects in the archive are merged without changing the state restored for any point in time.
 
 use crate::regions::{start_standby, wait_for_catch_up};
 use crate::{

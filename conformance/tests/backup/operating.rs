@@ -1,4 +1,5 @@
-//! Tests what is restored along with the pages, which commands are rejected, and what expires from the archive.
+//! Tests what else a restore brings back besides the pages, which commands are rejected, and what expires from the
+//! archive.
 
 use crate::{
     DataDir, archive_folder, count_backup_entries, list_backups, query_restored, restore, restore_error,

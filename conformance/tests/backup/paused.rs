@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
-/// A command that is paused at a step. The process is killed on drop.
+/// A `redoubt` command that is paused at one of its named steps. The process is killed on drop.
 pub(crate) struct PausedCommand {
     process: Child,
     waiting_marker_file: PathBuf,

@@ -1,4 +1,5 @@
-//! Tests that points in time of a TPC-B run with DDL, vacuum, growth and writer kills are restored and cloned exactly.
+//! Tests that restores and clones reproduce the exact state at several points in time of a TPC-B run. The run includes
+//! DDL, vacuum, growth and writer kills.
 
 use crate::{
     DataDir, archive_folder, count_backup_entries, create_clone, query_clone, query_restored, restore,
@@ -68,7 +69,8 @@ fn env_number(variable: &str) -> Option<usize> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// Checks three points in time for each writer. `make moments` checks more, at random times in a longer run.
+/// Checks restores to three points in time for each of `writers` successive writers. `make moments` checks more points,
+/// at random times in a longer run.
 fn check_recovery_points(mode: &[&str], writers: usize) {
     let wanted = env_number("BACKUP_MOMENTS").unwrap_or(3 * writers);
     let longest_pause_ms = (env_number("BACKUP_SECONDS").unwrap_or(0) * 2000 / wanted) as u64;

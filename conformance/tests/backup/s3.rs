@@ -27,7 +27,7 @@ use std::process::Command;
 
 const ROW_COUNT_QUERY: &str = "SELECT count(*) FROM t";
 
-/// Runs all archive tests against SeaweedFS. The S3 server takes seconds to start, so they share one.
+/// Runs all archive tests against SeaweedFS. The S3 server takes seconds to start, so the tests share one server.
 #[test]
 fn the_archive_works_on_seaweedfs() {
     let Some(store) = &S3Server::start() else { return };

@@ -1,5 +1,5 @@
-//! Tests schema changes for which Redoubt guarantees more than PostgreSQL: with a reader's old snapshot, and during
-//! REINDEX CONCURRENTLY.
+//! Tests two cases in which Redoubt's schema changes guarantee more than PostgreSQL's: when a reader has an old
+//! snapshot, and during REINDEX CONCURRENTLY.
 
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::{Server, scratch_dir};

@@ -32,7 +32,7 @@ pub struct History {
     is_stopped: AtomicBool,
 }
 
-/// A guard that stops the other clients when one fails.
+/// A guard that stops all other test clients when one of them fails.
 struct StopGuard<'a>(&'a History);
 
 impl Drop for StopGuard<'_> {
@@ -141,8 +141,8 @@ impl History {
         println!("{} commits, {} snapshots", self.acked_lengths().iter().sum::<u64>(), seen.len());
     }
 
-    /// Records and checks a history on a writer and two readers. Returns, for each fault, the sorted durations without
-    /// a commit.
+    /// Records and checks a history of operations on a writer and two readers while faults are injected. Returns, for
+    /// each fault, the sorted lengths of the periods without a commit.
     pub fn run_with_faults(&self, cluster: &Cluster, faults: &[Fault]) -> Vec<(&'static str, Vec<Duration>)> {
         let (rounds, port) = (failover_rounds(), cluster.server.port);
         let mut silences: Vec<_> = faults.iter().map(|(name, _)| (*name, Vec::new())).collect();

@@ -14,8 +14,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::{Child, Command, Stdio};
 
-/// SQL that creates a function which blocks on the target while the test holds an advisory lock. This pauses an import
-/// at a known step.
+/// SQL that creates a function which blocks on the import's target server while the test holds an advisory lock. This
+/// pauses an import at a known step.
 const CREATE_BLOCKING_FUNCTION_SQL: &str = "CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql
                     AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(7); RETURN true; END'";
 const BLOCKED_COUNT_QUERY: &str =
@@ -122,7 +122,7 @@ fn check_output(command: &mut Command, succeeds: bool, expected: &[&str]) -> Str
     text
 }
 
-/// Returns a dump's lines without comments, and with each table's rows sorted.
+/// Returns the lines of a database dump, without comments and with each table's rows sorted.
 fn dump(program: &str, uri: &str) -> Vec<String> {
     let text = check_output(Command::new(program).arg(uri).env("PGTZ", "UTC"), true, &[]);
     let (mut lines, mut first_row) = (Vec::new(), 0);

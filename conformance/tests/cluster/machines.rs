@@ -153,7 +153,8 @@ fn wait_for_writer(through: usize, not: usize, readers: usize) -> usize {
     found
 }
 
-/// A named fault. Its function receives the writer's machine and another machine.
+/// A fault's name and the function that injects it. The function receives the number of the writer's machine and that
+/// of another machine.
 type Fault = (&'static str, fn(&mut MachineCluster, &History, usize, usize));
 
 const FAULTS: [Fault; 4] = [
@@ -190,7 +191,8 @@ const FAULTS: [Fault; 4] = [
     }),
 ];
 
-/// Replaces node 1 while it runs, and node 2 after it has exited. Then the volume has to work without machine 3.
+/// Replaces node 1 while it is running, and node 2 after it has exited. Then checks that the volume works without
+/// machine 3.
 fn replace_nodes(network: &mut MachineCluster, history: &History) {
     let change = |network: &MachineCluster, words: &str| {
         network.run_redoubt(&format!("ctl node {words} -D instance2"))
@@ -221,7 +223,7 @@ fn replace_nodes(network: &mut MachineCluster, history: &History) {
     history.wait_for_some_progress();
 }
 
-/// Runs a query from the writer and from each reader, distributed across the two readers.
+/// Runs a query that is distributed across the two readers. It is issued on the writer and on each reader in turn.
 fn run_distributed_query() {
     const DISTRIBUTED_QUERY: &str =
         "SELECT count(*), sum(n) FROM (SELECT g % 50, count(DISTINCT g) AS n FROM many GROUP BY 1) s";

@@ -88,7 +88,8 @@ impl Cluster {
         Self::start_with(readers, |_| settings.iter().map(|setting| format!("-c{setting}")).collect())
     }
 
-    /// Starts a cluster. Unless the test overrides them, the timeouts are so long that no slow member is evicted.
+    /// Starts a cluster. Unless the test overrides them, the timeouts are so long that no member is evicted for being
+    /// slow.
     fn start_with(readers: usize, arguments: impl FnOnce(u16) -> Vec<String>) -> Self {
         Self::start_at(&redoubt_binary(), scratch_dir("cluster").join("data"), readers, arguments)
     }
@@ -124,7 +125,7 @@ impl Cluster {
         Client::connect(self.server.port)
     }
 
-    /// Opens a session at the reader address that sees every commit made before its transactions.
+    /// Opens a session at the reader address. Each of its transactions sees every commit made before it began.
     fn connect_reader(&self) -> Client {
         Client::connect(self.server.port + 1).after_running("SET redoubt.read_consistency = session")
     }
@@ -154,7 +155,7 @@ impl Cluster {
         members::kill_9(&self.server.dir, member);
     }
 
-    /// Suspends a member until the returned guard is dropped.
+    /// Suspends the process of a cluster member until the returned guard is dropped.
     fn pause(&self, member: &str) -> PauseGuard {
         let paused = PauseGuard(members::member_pid(&self.server.dir, member));
         members::send_signal(&self.server.dir, member, "-STOP");

@@ -1,4 +1,5 @@
-//! Tests maintenance of a running cluster: a new binary, a paused reader, a clone and a backtrack.
+//! Tests maintenance operations on a running cluster: installing a new binary, pausing a reader, cloning and
+//! backtracking.
 
 use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
@@ -27,7 +28,8 @@ fn parent_of(pid: &str) -> String {
     status.lines().find_map(|line| line.strip_prefix("PPid:")).expect("a parent").trim().into()
 }
 
-/// Checks that no statement of two sessions fails while `upgrade` runs. Returns the session that writes.
+/// Checks that no statement fails in a writing session or a reading session while `upgrade` runs. Returns the writing
+/// session.
 pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> String) -> Client {
     let mut writer = Client::connect(writers)
         .after_running("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");

@@ -25,7 +25,7 @@ const FORCE_SEQ_SCAN_SQL: &str =
 /// The errors after which a client retries: conflicts, and the effects of a failover on a session.
 const TRANSIENT_ERRORS: &[&str] = &["40001", "40P01", "closed", "57P0", "72000", "57014 this reader"];
 
-/// Queries, with the result that they must return in every snapshot.
+/// Invariants, as (query, the result that it must return in every snapshot).
 const INVARIANTS: &[(&str, &str)] = &[
     ("SELECT count(state::text), sum(balance) FROM account WHERE id > 0", "100|10000"),
     ("SELECT count(*), sum(balance) FROM account WHERE branch >= 0", "100|10000"),
@@ -43,7 +43,7 @@ const INVARIANTS: &[(&str, &str)] = &[
     ),
 ];
 
-/// A function that runs the statements of one transaction at an isolation level.
+/// A function that runs the statements of one transaction at the given isolation level.
 type Workload = fn(&mut Client, &mut SeededRng, &str) -> Result<(), String>;
 
 struct LoadState {
@@ -119,7 +119,7 @@ impl LoadState {
         self.is_stopped.load(SeqCst)
     }
 
-    /// Repeats a step until the run is over, reconnecting whenever a fault has ended the session.
+    /// Repeats `step` until the load is stopped, reconnecting whenever a fault has ended the session.
     fn repeat_until_stopped(&self, port: u16, mut step: impl FnMut(&mut Client) -> Result<(), String>) {
         let _ending = StopGuard(self);
         let check =
@@ -183,8 +183,8 @@ impl LoadState {
     }
 }
 
-/// Transfers money between two accounts. Above READ COMMITTED it writes back the values that it has read, so that a
-/// missed conflict changes the sum.
+/// Transfers money between two accounts. At isolation levels above READ COMMITTED it computes the new balances from
+/// values that it has read, so that a missed conflict changes the sum.
 fn transfer(client: &mut Client, rng: &mut SeededRng, level: &str) -> Result<(), String> {
     // Take the snapshot before the locks.
     run_sql(client, "SELECT 1")?;

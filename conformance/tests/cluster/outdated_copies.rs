@@ -1,8 +1,8 @@
 //! Tests copies of a page that are intact but differ: `ctl check` and the scrub find them, and only `ctl repair`
 //! changes them.
 //!
-//! Release 0.4.0 can produce such copies on its own. The other tests write them into the page stores of a stopped
-//! cluster.
+//! Release 0.4.0 can produce such copies on its own. Tests that do not use that release write the differing copies into
+//! the page stores of a stopped cluster.
 
 use crate::releases::{last_release_binary, storage_format};
 use crate::wait;
@@ -25,7 +25,7 @@ const MASTER_KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a
 const TABLE_NAMES: [&str; 3] = ["outdated", "lacking", "diverged"];
 const EXIT_DAMAGED: i32 = 16;
 
-/// Settings for a small log, and for no cache that survives a restart.
+/// Settings that make the log small, and that disable every cache that would survive a restart.
 const SETTINGS: [&str; 8] = [
     "-crestart_after_crash=off",
     "-cautovacuum=off",
@@ -37,7 +37,7 @@ const SETTINGS: [&str; 8] = [
     "-credoubt.column_cache=0",
 ];
 
-/// A data directory under test. An embedded one is encrypted.
+/// A data directory under test. If it belongs to an embedded cluster, it is encrypted.
 struct DataDir {
     dir: PathBuf,
     is_embedded: bool,
@@ -61,7 +61,8 @@ impl DataDir {
         Self { dir, is_embedded, metrics_port: unused_port() }
     }
 
-    /// Creates a directory whose tables have two rows each, which exist only in the page stores.
+    /// Creates a data directory whose tables have two rows each. The rows exist only in the page stores, and no longer
+    /// in the log.
     fn with_tables(is_embedded: bool) -> Self {
         let home = Self::new(is_embedded);
         let server = home.start();
@@ -153,7 +154,7 @@ impl DataDir {
         serde_json::from_str(&self.run_ctl(&format!("{words} --json"), exit_code)).expect("JSON")
     }
 
-    /// Returns the number of differing pages that the status lists.
+    /// Returns the number of pages with differing copies that the cluster status lists.
     fn recorded_page_count(&self) -> usize {
         members::cluster_status(&self.dir)["damage"][0]["copies"]["pages"].as_array().map_or(0, Vec::len)
     }
@@ -319,8 +320,8 @@ fn a_copy_that_coalescing_overwrites_can_be_restored() {
     }
 }
 
-/// Checks that differing copies of a page can be repaired from the minority. The damaged copies are in the majority and
-/// have the higher LSN.
+/// Checks that a page whose copies differ can be repaired from the minority of its copies. In this test the damaged
+/// copies are in the majority and have the higher LSN.
 #[test]
 fn diverged_nodes_are_repaired_from_the_minority() {
     let home = DataDir::with_tables(false);

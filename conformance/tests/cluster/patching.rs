@@ -15,8 +15,8 @@ use std::process::{Command, Stdio};
 const SESSION_IDENTITY_QUERY: &str =
     "SELECT ssl, version, client_dn, current_user, cipher, client_serial, pid, inet_client_port()
                         FROM pg_stat_ssl WHERE pid = pg_backend_pid();";
-/// The pgbench script. Its clients fail if they acquire lock 1, which a psql session holds. They queue for lock 2, and
-/// run until the test ends them.
+/// The pgbench script. Its clients fail if they acquire advisory lock 1, which a psql session holds. They queue for
+/// advisory lock 2, and run until the test ends them.
 const PGBENCH_SCRIPT: &str = "SELECT 1 / (NOT pg_try_advisory_lock(1))::int;
     SELECT pg_advisory_lock(2);
     UPDATE load SET n = n + 1;
@@ -65,8 +65,8 @@ impl Certificates {
         session
     }
 
-    /// Checks that two psql sessions and two pgbench clients are unaffected by each step, and that no session acquires
-    /// a lock that one of them holds.
+    /// Runs each of `steps`, and checks that two psql sessions and two pgbench clients are unaffected. Also checks that
+    /// no other session acquires an advisory lock while the psql sessions hold it.
     pub fn check_under_load(&self, port: u16, options: &str, steps: &[&dyn Fn()]) {
         let mut sessions = ["TLSv1.2", "TLSv1.3"].map(|version| {
             let mut session = self.psql(port, &format!("{options} ssl_max_protocol_version={version}"));

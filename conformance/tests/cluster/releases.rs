@@ -43,7 +43,8 @@ pub fn storage_format(binary: &Path) -> String {
     formats.split([' ', ',']).nth(1).expect("a number").into()
 }
 
-/// Whether an old binary has the current format. If so, its members can run alongside or after those of this release.
+/// Whether an old binary has the current storage format. If so, cluster members that run the old binary can run
+/// alongside or after members of this release.
 fn has_current_format(old: &Path) -> bool {
     storage_format(old) == storage_format(&redoubt_binary())
 }

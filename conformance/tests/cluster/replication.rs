@@ -70,7 +70,8 @@ pub(crate) fn wait_for(client: &mut Client, sql: &str, expected: &str) {
     });
 }
 
-/// Runs `during` while two clients write. It receives a function that waits for more of their commits.
+/// Runs `during` while two clients write. `during` is passed a function that waits until the clients have committed
+/// more transactions.
 fn run_under_load(port: u16, during: impl FnOnce(&dyn Fn())) {
     const WRITE_SQL: &str = "BEGIN; INSERT INTO history (filler) VALUES (repeat('x', (random() ^ 9 * 50000)::int));
         SAVEPOINT a; INSERT INTO history VALUES (-1); ROLLBACK TO a;

@@ -137,7 +137,7 @@ fn delete_and_wait_for_vacuum(writer: &mut Client) {
     wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
 }
 
-/// Whether a connection accepted on `port` has a keepalive timer of at most `seconds`.
+/// Whether a connection accepted on `port` has a TCP keepalive timer of at most `seconds`.
 fn has_keepalive(port: u16, seconds: u64) -> bool {
     fs::read_to_string("/proc/thread-self/net/tcp").expect("read").lines().any(|line| {
         let fields: Vec<_> = line.split_whitespace().collect();

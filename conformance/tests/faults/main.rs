@@ -55,7 +55,7 @@ impl Disk {
         None
     }
 
-    /// Fills the disk except for about `but_bytes`, until the returned file is dropped.
+    /// Fills the disk, leaving about `but_bytes` free. The space is released when the returned file is dropped.
     fn fill(&self, but_bytes: u64) -> File {
         let path = self.0.join("filling");
         let file =
@@ -82,6 +82,7 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Creates a megabyte of incompressible data that tests can copy.
+/// Creates the table `noise` with a megabyte of incompressible data, and an empty table `ballast` for tests to copy it
+/// into.
 const CREATE_NOISE_SQL: &str = "CREATE TABLE noise AS SELECT string_agg(sha512(n::text::bytea), '') bytes FROM generate_series(1, 16000) n
     GROUP BY n / 16; CREATE TABLE ballast (LIKE noise)";

@@ -82,7 +82,7 @@ enum Activity {
 }
 
 /// One round of the fault test: the activity and the two faults that a seed selects. Machines are numbered relative to
-/// the writer's.
+/// the writer's machine.
 #[derive(Debug)]
 struct Round {
     activity: Activity,
@@ -98,8 +98,8 @@ impl Round {
         Self { faults, activity: *rng.pick(&activities) }
     }
 
-    /// Whether the writer's machine and a disk on another machine are lost, which is the case that six copies are
-    /// designed for.
+    /// Whether this round loses both the writer's machine and a disk on another machine. Keeping six copies is designed
+    /// to survive this case.
     fn is_machine_and_disk_loss(&self) -> bool {
         self.activity == Activity::Failover && self.faults == [(Fault::MachineLost, 0), (Fault::NodeLost, 1)]
     }

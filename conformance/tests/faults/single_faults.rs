@@ -92,7 +92,8 @@ impl Cluster {
         nodes.iter().for_each(|id| send_signal(&self.disk.0, &node_name(*id), "-CONT"));
     }
 
-    /// Drops the packets to (`dport`) or from (`sport`) each of these nodes while `meanwhile` runs.
+    /// Drops packets while `meanwhile` runs. Each entry of `ends` is a node ID with `dport`, to drop the packets to
+    /// that node, or `sport`, to drop the packets from it.
     fn with_packets_dropped(&self, ends: &[(u64, &str)], meanwhile: impl FnOnce()) {
         let status = cluster_status(&self.disk.0);
         let rules = |verb| {
@@ -125,7 +126,7 @@ impl Cluster {
         self.check_progress(clients);
     }
 
-    /// Drops the writer's packets to half of the nodes, and the packets from the other half.
+    /// Drops the packets that the writer sends to half of the nodes, and the packets that the other half send back.
     fn cut_off_writer(&mut self, clients: &WriteClients, _: [u64; 2]) {
         let (ends, outage) =
             ((1..=6).zip(["dport", "sport"].repeat(3)).collect::<Vec<_>>(), self.random_outage_duration());

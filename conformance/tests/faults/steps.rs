@@ -14,7 +14,7 @@ enum Fault {
     Kill,
     /// The disk is full. Space is freed once the operation has ended or reports that it is waiting.
     FullDisk,
-    /// The disk is full, and a waiting operation is killed before space is freed.
+    /// The disk is full, and the operation that is waiting for space is killed before any is freed.
     FullDiskThenKill,
 }
 
@@ -22,12 +22,15 @@ struct Operation {
     name: &'static str,
     /// The command line, with the placeholders of [`Fixture::command`].
     command: &'static str,
-    /// The names of the operation's steps, in order, split over one or two lists.
+    /// The names of the operation's steps, in order. They are given as up to two space-separated lists, which are
+    /// concatenated.
     steps: [&'static str; 2],
     faults: [Fault; 2],
-    /// An amount of free space beyond the disk's reserve with which the operation must be rejected.
+    /// An amount of free space, in addition to the disk's reserve, that is too small for the operation, so that the
+    /// operation must be rejected.
     insufficient_space_mb: i64,
-    /// Whether the operation runs in the server, so that the kill fault must hit the server as well as the command.
+    /// Whether the operation runs in the server. If so, a kill that the test injects must hit the server as well as the
+    /// command.
     runs_in_server: bool,
     prepare: fn(&mut Fixture),
     /// Does what an operator would do after the fault, and checks the result.
@@ -118,7 +121,7 @@ const OPERATIONS: [Operation; 9] = [
     },
 ];
 
-/// A query that summarizes the test table, to tell its current state from that at the restore point.
+/// A query that summarizes the test table, to distinguish its current state from its state at the restore point.
 const ROWS_QUERY: &str = "SELECT count(*), sum(n), sum(length(bytes)) FROM t";
 const CURRENT_RESULT: &str = "2500|6250000|4480000";
 const RESTORE_POINT_RESULT: &str = "5000|12502500|8960000";
@@ -267,7 +270,8 @@ fn the_free_space_estimate_can_be_overridden() {
     );
 }
 
-/// Defines one test for each operation and layout, because several together would take too long for a single test.
+/// Defines one test for each operation and cluster layout, because a single test that covered several of them would
+/// take too long.
 macro_rules! tests_of {
     ($($work:ident),*) => {
         const _: () = assert!([$(stringify!($work)),*].len() == OPERATIONS.len());

@@ -28,7 +28,8 @@ fn start_version(version: &str) -> Server {
     Server::start_with(&scratch_dir("check").join("data"), unused_port(), &["--postgres-version", version])
 }
 
-/// Defines `f`, which is declared immutable, so that replacing it corrupts the objects that are built on it.
+/// Defines the SQL function `f` and declares it immutable. Redefining it with another `result` corrupts the objects
+/// that are built on it.
 fn define_immutable_function(server: &Server, result: &str) {
     server.psql(&format!(
         "CREATE OR REPLACE FUNCTION f(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN {result}; END$$"

@@ -168,7 +168,7 @@ fn url_options(servers: &Servers, rest: &str) -> String {
     format!("{SEARCH_BIND_OPTIONS} ldapurl=\"ldaps://127.0.0.1:{}/{rest}\"", servers.tls_port)
 }
 
-/// Checks that a password that is not UTF-8 reaches the directory unchanged.
+/// Checks that a password that is not valid UTF-8 reaches the LDAP server unchanged.
 fn check_latin1_passwords(servers: &Servers) {
     // Every user's second password is in Latin-1.
     servers.set_options(SIMPLE_BIND_OPTIONS);
@@ -185,7 +185,7 @@ fn check_latin1_passwords(servers: &Servers) {
     }
 }
 
-/// Checks that the console rejects empty and wrong passwords, and ends a login when the options change.
+/// Checks that the console rejects empty and wrong passwords, and ends a login when the LDAP options change.
 fn check_console_login(servers: &Servers) {
     // Use the console, because psql does not send an empty password.
     let log_in = |password| {

@@ -47,7 +47,7 @@ const CONDITIONS: &[&str] = &[
     "i > 200 OR s LIKE 'a%'",
 ];
 
-/// Starts a server that has these rows in storage, and none in its caches.
+/// Starts a server with empty caches, whose storage holds the data that the SQL statements in `rows` created.
 fn start_cold(dir: &Path, rows: &[&str], memory: &str) -> Server {
     let settings = [
         "--processes",

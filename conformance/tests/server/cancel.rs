@@ -12,7 +12,7 @@ use redoubt_conformance::project_path;
 use std::time::Duration;
 use test_server::{CancelServer, StopMethod};
 
-/// The target for the CPU time that a statement uses after a stop request. Runs that exceed it are listed.
+/// The CPU time within which a statement should stop after a stop request. The test lists the runs that take longer.
 const TARGET_STOP_TIME: Duration = Duration::from_millis(100);
 
 /// A statement that consumes the rows of a query.
@@ -47,7 +47,8 @@ fn every_plan_node_can_be_stopped_under_every_consumer() {
     run_cancel_cases(Duration::from_millis(150), |_, _| true);
 }
 
-/// Runs each case once, rotating through the statements that consume its rows and the ways to stop it.
+/// Runs each case once. Successive cases rotate through the kinds of statement that consume a query's rows, and through
+/// the ways of stopping a statement.
 #[test]
 fn every_case_can_be_stopped_under_one_consumer() {
     run_cancel_cases(Duration::from_millis(30), |case, (run, runs)| run == case % runs);
@@ -126,7 +127,8 @@ fn run_cancel_cases(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> boo
     assert!(faults.is_empty(), "{} runs fail: {faults:#?}", faults.len());
 }
 
-/// Returns the name, the setup statement and the statement to stop, for each consumer that applies to the case.
+/// Returns one run for each way of consuming the case's rows: the run's name, its setup statement, and the statement to
+/// stop.
 fn statements_for_case(subject: &CancelServer, case: &Case) -> Vec<(&'static str, String, String)> {
     let query = match &case.sql {
         CaseSql::Query(query) => query,

@@ -12,8 +12,8 @@ use std::time::Duration;
 const LOG_CHUNK_MIB: u64 = 16;
 /// How often the log's length is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A query over the constantly updated tables. As the first query after a start, it forces their pages to be
-/// reconstructed.
+/// A query over the constantly updated tables. When it is the first query after a start, it forces their pages to be
+/// reconstructed from the log.
 const HOT_TABLES_QUERY: &str =
     "SELECT sum(bbalance) = (SELECT sum(tbalance) FROM pgbench_tellers) FROM pgbench_branches";
 

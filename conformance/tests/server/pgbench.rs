@@ -5,7 +5,7 @@ use redoubt_conformance::acked_writes::{CREATE_ACKED_TABLE_SQL, WriteClients, as
 use redoubt_conformance::{Server, pgbench_path, scratch_dir, unused_port};
 use std::process::{Command, Stdio};
 
-/// A query for the balances of the four tables, which TPC-B keeps equal.
+/// A query for the total balances of pgbench's four tables, which the TPC-B workload keeps equal.
 const BALANCES_QUERY: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
      (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches), \
      (SELECT coalesce(sum(delta), 0) FROM pgbench_history)";

@@ -57,7 +57,8 @@ fn send_and_sync(client: &mut RawClient, messages: &[u8]) -> Vec<Message> {
     client.read_until_ready()
 }
 
-/// Opens a session that has prepared and run the given number of join statements. The one named `s7` returns 7.
+/// Opens a session that has prepared and run the given number of join statements. Each statement returns its own
+/// number: for example, `s7` returns 7.
 fn pooled_session(server: &Server, statements: usize) -> RawClient {
     let (mut client, mut messages) = (RawClient::open_session(server.port), Vec::new());
     for number in 0..statements {

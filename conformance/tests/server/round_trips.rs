@@ -42,8 +42,8 @@ struct CostLimits {
     bytes_between_members: NetworkBytes,
 }
 
-/// A statement, and the maximum number of round trips that it may take on a newly started server, including catalog
-/// reads.
+/// A statement, and the maximum number of round trips to storage that it may take on a newly started server, including
+/// catalog reads.
 #[derive(Deserialize)]
 struct ColdStatement {
     sql: String,
@@ -53,7 +53,7 @@ struct ColdStatement {
 /// Network traffic in bytes, over all packets and including their headers.
 #[derive(Debug, Deserialize)]
 struct NetworkBytes {
-    /// Bytes per cache miss on a page of pgbench's tables.
+    /// The bytes sent over the network per cache miss on a page of pgbench's tables.
     miss: f64,
     /// Bytes per commit of one short row.
     commit: f64,

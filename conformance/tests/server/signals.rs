@@ -85,8 +85,8 @@ fn a_reload_during_the_start_takes_effect_afterwards() {
     }
 }
 
-/// Checks that the server keeps running when it cannot write its log. Every write to the log fails after a SIGHUP from
-/// a closed terminal.
+/// Checks that the server keeps running when it cannot write its log. This happens when its terminal is closed: after
+/// the SIGHUP, every write to the log fails.
 #[test]
 fn a_server_runs_although_its_log_cannot_be_written() {
     let mut server = StartingServer::with_log(&[], "/dev/full");

@@ -11,15 +11,15 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-/// The memory that the server may use in addition to `shared_buffers`, for six nodes' page caches and log indexes,
-/// plans and sessions.
+/// The memory that the server may use in addition to `shared_buffers`. It covers the page caches and log indexes of six
+/// storage nodes, and also plans and sessions.
 const EXTRA_MEMORY_BYTES: u64 = 256 << 20;
 /// The number of copies of each log record: one per storage node.
 const LOG_COPIES: u64 = 6;
 const PAGE_COPIES: u64 = 3;
 /// The number of samples taken during the run.
 const SAMPLE_COUNT: u64 = 12;
-/// The number of consecutive samples whose minimum is taken as the directory size.
+/// The directory size is measured as the minimum over this many consecutive samples.
 const SAMPLES_PER_SIZE: usize = 3;
 const CLIENT_COUNT: u64 = 8;
 /// The number of transactions between two samples of the directory size, when no duration is given. It is chosen so
@@ -29,7 +29,7 @@ const TRANSACTIONS_PER_SAMPLE: u64 = 16_000;
 
 /// The duration, data size and settings of a run.
 struct SoakConfig {
-    /// The pgbench arguments that limit its run between two samples.
+    /// The pgbench arguments that limit how long pgbench runs between two samples.
     run_limit: [String; 2],
     scale: &'static str,
     shared_buffers_bytes: u64,
@@ -77,7 +77,8 @@ struct Sample {
     transactions: u64,
     memory_bytes: u64,
     directory_bytes: u64,
-    /// The part of the directory used by the nodes' log. It grows to what the peak load needed, up to its limit.
+    /// The size of the storage nodes' log in the data directory. It grows to what the peak load needed, up to the log
+    /// size limit.
     log_bytes: u64,
     /// The size of `pgbench_history`, which grows by one row per transaction.
     history_bytes: u64,
@@ -97,7 +98,7 @@ impl Sample {
         }
     }
 
-    /// Returns the directory's size, excluding the log and the added rows.
+    /// Returns the size of the data directory, excluding the nodes' log and the rows added to `pgbench_history`.
     fn steady_state_bytes(&self) -> u64 {
         self.directory_bytes.saturating_sub(self.log_bytes + PAGE_COPIES * self.history_bytes)
     }

@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 use test_server::{RunStats, SETTINGS, SweepServer};
 
-/// The three sizes of a large argument, as numbers of parts: small, medium (about 2 MB) and large.
+/// The three sizes at which a function's argument is tested, as numbers of parts: small, medium (about 2 MB) and large.
 const ARGUMENT_SIZES: [u32; 3] = [10_000, 100_000, 400_000];
 /// The CPU times after which a statement is cancelled, each in a separate run. A function's later phase may ignore a
 /// cancel even if its first phase does not.
@@ -76,7 +76,8 @@ fn call_all_functions(pattern: &str, stride: u32, mut reference: Option<Referenc
     assert!(faults.is_empty(), "{} functions fail: {faults:?}", faults.len());
 }
 
-/// Runs a statement at each argument size that applies, and returns the longest run at the medium size.
+/// Runs a statement at each argument size that applies to it. Returns the measurements of its longest run at the medium
+/// size.
 fn run_at_all_sizes(subject: &mut SweepServer, statement: &str) -> Result<RunStats, String> {
     let mut run = |size, cancel_after| run_once(subject, statement, size, cancel_after);
     let mut longest = run(ARGUMENT_SIZES[1], CANCEL_DELAYS[0])?;
@@ -109,7 +110,7 @@ fn statement_at_size(statement: &str, size: u32) -> String {
     statement.replace(":n)", &format!("{size})"))
 }
 
-/// Creates the arguments, and returns pairs of a function and a statement that calls it.
+/// Creates the test arguments, and returns pairs of a function name and a statement that calls the function with them.
 fn prepare_calls(dir: &Path, pattern: &str, stride: u32) -> Vec<(String, String)> {
     let server = Server::start_with(dir, unused_port(), &SETTINGS);
     for script in ["objects.sql", "arguments.sql", "statements.sql"] {

@@ -35,7 +35,7 @@ impl CopiesFixture {
     }
 }
 
-/// Checks that all tables reflect exactly the given steps.
+/// Checks that all tables reflect exactly the given steps, a space-separated list of the names in the table `steps`.
 #[track_caller]
 fn check(server: &Server, steps: &str) {
     let all = "SELECT string_agg(name, ' ' ORDER BY name), (SELECT sum(n) FROM filler), (SELECT sum(n) FROM untouched)

@@ -1,4 +1,4 @@
-//! Tests changes that were left unconsumed in replication slots in format 4 (`upgrade/slots.sql`).
+//! Tests upgrading from storage format 4 when replication slots still have unconsumed changes (`upgrade/slots.sql`).
 
 use crate::upgrade::unpack;
 use redoubt_conformance::{Server, unused_port};

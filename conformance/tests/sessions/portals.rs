@@ -39,8 +39,8 @@ fn run_step(client: &mut RawClient, step: &str) -> String {
     response_summary(&client.read_until_ready())
 }
 
-/// Runs each case in its own transaction, on both versions. A case consists of steps separated by `|`, and their
-/// combined expected results.
+/// Runs each case in its own transaction, on clusters of PostgreSQL versions 15 and 18. A case consists of steps
+/// separated by `|`, and their combined expected results.
 fn check(name: &str, strict: bool, cases: &[(&str, &str)]) {
     for version in ["15", "18"] {
         let arguments = ["--postgres-version", version, "-c", &format!("redoubt.strict={strict}")];

@@ -19,8 +19,8 @@ fn run(client: &mut RawClient, sql: &str) {
     );
 }
 
-/// Returns whether `write` conflicts with `read`, and asserts that the outcome is the same in either order. The table
-/// `other` closes the dependency cycle.
+/// Returns whether `write` has a serialization conflict with `read`, and asserts that the outcome is the same in either
+/// order. Accesses to the table `other` add the opposite dependency, which turns a conflict into a cycle.
 fn conflicts([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> bool {
     let outcomes = [true, false].map(|reads_first| {
         run(writer, "VACUUM t");

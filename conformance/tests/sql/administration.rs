@@ -1,5 +1,5 @@
-//! Tests file-based extensions (the cases that a script cannot cover), `amcheck` during concurrent writes,
-//! `auto_explain`, and `pg_cron` on a single server.
+//! Tests file-based extensions (in the cases that a comparison script cannot cover), `amcheck` during concurrent
+//! writes, `auto_explain`, and `pg_cron` on a single server.
 
 use super::extensions::{client_command, dump, run_ok};
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};

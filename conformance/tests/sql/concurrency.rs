@@ -151,8 +151,8 @@ fn a_table_rewrite_preserves_rows_for_an_older_snapshot() {
     }
 }
 
-/// Returns whether a statement has to wait for a lock. The holder keeps the lock until this returns, so only the
-/// timeout can end the wait.
+/// Returns whether a statement has to wait for a lock. The lock's holder keeps it until this function returns, so only
+/// a timeout can end the wait.
 fn would_wait(server: &Server, sql: &str) -> bool {
     match server.try_psql(&format!("SET lock_timeout = '100ms'; {sql}")) {
         Ok(_) => false,

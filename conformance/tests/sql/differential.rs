@@ -183,7 +183,7 @@ struct ServerPair {
     postgres: TestServer,
     redoubt: TestServer,
     has_replicas: bool,
-    /// The mean number of requests between two switchovers, if there are any.
+    /// The mean number of requests between two switchovers, or `None` if the test runs without switchovers.
     switchover_interval: Option<usize>,
 }
 
@@ -203,8 +203,8 @@ impl ServerPair {
         Some(ServerPair { suite, postgres, redoubt, has_replicas: false, switchover_interval: None })
     }
 
-    /// Runs `1 / divisor` of the generator's usual number of cases, in a new data directory or in one from an earlier
-    /// release.
+    /// Runs `1 / divisor` of the usual number of cases of the generator `name`, in a new data directory or in one from
+    /// an earlier release.
     fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> ComparisonTally {
         let ServerPair { suite, postgres, redoubt, has_replicas, switchover_interval } = self;
         postgres.start_fresh().expect("PostgreSQL starts");

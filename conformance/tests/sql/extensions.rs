@@ -1,5 +1,5 @@
-//! Tests extension behaviour that a script cannot cover: dumps, restarts, binary formats, `pg_stat_statements` and
-//! unimplemented features.
+//! Tests extension behaviour that a script recorded on PostgreSQL cannot cover: dumps, restarts, binary formats,
+//! `pg_stat_statements` and unimplemented features.
 
 use redoubt_conformance::{Server, pgbench_path, scratch_dir, unused_port};
 use std::process::Command;
@@ -108,7 +108,8 @@ fn values_survive_a_crash_a_dump_and_binary_copy() {
     }
 }
 
-/// Checks Blowfish against its all-zeros test vector. PostgreSQL with OpenSSL 3 lacks Blowfish, so no script covers it.
+/// Checks Blowfish against its all-zeros test vector. PostgreSQL with OpenSSL 3 lacks Blowfish, so no script recorded
+/// on PostgreSQL covers it.
 #[test]
 fn blowfish_matches_its_test_vector() {
     let server = Server::start(&scratch_dir("extensions-blowfish").join("data"));
@@ -236,8 +237,8 @@ fn statements_inside_routines_are_counted_separately() {
     assert_eq!(server.psql(nested), expected.join("\n"));
 }
 
-/// Checks that ordering by distance through an index gives the same order as a sort. PostgreSQL's index gets both cases
-/// wrong: it compares distances as `float8`, and loses NaN.
+/// Checks that ordering by distance through an index gives the same order as a sort. PostgreSQL's index gets both of
+/// the tested cases wrong: it compares distances as `float8`, and loses NaN.
 #[test]
 fn index_ordering_by_distance_matches_a_sort() {
     let server = Server::start(&scratch_dir("extensions-distance").join("data"));

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The number of mutations of each sample per seed.
 const MUTATIONS_PER_SAMPLE: usize = 40;
-/// Tokens that often trip up parsers, separated by spaces.
+/// A space-separated list of tokens that often trip up parsers.
 const TEXT_PIECES: &str = "0 -1 2147483647 -2147483648 4294967296 9223372036854775807 -9223372036854775808 \
     99999999999999999999 1e308 1e-400 NaN infinity NULL é 😀 \\ \\u \\x \" ' ( ) [ ] { } , . : ; - + * / $ % \n \r \t";
 const BINARY_PIECES: [i32; 8] = [0, 1, -1, -2, i32::MAX, i32::MIN, 0x7FFF, 0x1000_0000];
@@ -143,8 +143,8 @@ fn encode_parse(sql: &[u8]) -> Vec<u8> {
     encode_message(b'P', &[b"\0", sql, b"\0\0\0"].concat())
 }
 
-/// Builds the messages that run a query with one parameter. The result is requested in the opposite format (text or
-/// binary).
+/// Builds the messages that run a query with one parameter. The result is requested in binary format if the parameter
+/// is text, and vice versa.
 fn encode_query_with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
     let (format, length) = (u8::from(is_binary), (value.len() as u32).to_be_bytes());
     let bind = [&[0, 0, 0, 1, 0, format, 0, 1][..], &length, value, &[0, 1, 0, 1 - format]].concat();

@@ -27,7 +27,8 @@ fn basic_queries_give_the_expected_results() {
 }
 
 /// Checks that a subquery used as a grouping key is NULL in the grouping sets that omit it. PostgreSQL 15 instead
-/// evaluates the subquery for an arbitrary row of the group, so no script covers this.
+/// evaluates the subquery for an arbitrary row of the group, so the SQL scripts that compare with PostgreSQL cannot
+/// cover this.
 #[test]
 fn a_subquery_is_null_where_it_is_not_grouped_by() {
     let server = Server::start(&scratch_dir("grouped_subquery").join("data"));
@@ -51,7 +52,8 @@ fn a_long_list_of_rows_is_joined() {
 }
 
 /// Checks that the planner's reasoning about NULL agrees with expression evaluation. PostgreSQL 15 loses rows of an
-/// outer join with the condition `(x = ANY ('{}')) IS FALSE`, so no script covers this.
+/// outer join with the condition `(x = ANY ('{}')) IS FALSE`, so the SQL scripts that compare with PostgreSQL cannot
+/// cover this.
 #[test]
 fn the_planner_and_the_evaluator_agree_on_null_semantics() {
     let server = Server::start(&scratch_dir("null-reasoning").join("data"));

@@ -16,7 +16,7 @@ const PLAN_SETTINGS: [&str; 3] = [
     "SET enable_nestloop = off; SET enable_hashjoin = off",
 ];
 
-/// Statements, and PostgreSQL's results when `t.k` changes from 1 to 2.
+/// The test cases, as (statement, PostgreSQL's result when `t.k` changes from 1 to 2).
 const CASES: &[(&str, &str)] = &[
     ("SELECT t.k, v FROM t LEFT JOIN u USING (k) FOR UPDATE OF t", "2|20"),
     ("SELECT t.k, v FROM t LEFT JOIN u ON u.k = t.k - 1 FOR UPDATE OF t", "2|10"),

@@ -1,4 +1,4 @@
-//! Tests sort order behaviour that cannot be compared with PostgreSQL: libc locales, collation versions, the second
+//! Tests sort order behaviour that cannot be compared with PostgreSQL: libc locales, collation versions, the DataFusion
 //! executor, unsupported orders, and the extent of vector searches.
 
 use redoubt_conformance::{Server, scratch_dir};

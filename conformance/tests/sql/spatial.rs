@@ -5,8 +5,8 @@ mod oracle;
 use crate::extension_indexes::check_indexes_match_scan;
 use redoubt_conformance::{Server, scratch_dir};
 
-/// A table with values of every dimension, including empty values and NULLs. Half of the geography values are clustered
-/// around a pole or the date line.
+/// Creates a table with values of every dimension, including empty values and NULLs. Half of the geography values are
+/// clustered around a pole or the date line.
 const CREATE_TABLE_SQL: &str = "CREATE EXTENSION postgis; CREATE TABLE t (id int, g geometry, e geography);
     CREATE FUNCTION row_for(id int) RETURNS t IMMUTABLE LANGUAGE sql AS $$
         SELECT id, (ARRAY[ST_Point(x, y), ST_PointZ(x, y, id % 9), ST_PointM(x, y, id % 9), ST_PointZM(x, y, 1, id % 9), 'POINT EMPTY',

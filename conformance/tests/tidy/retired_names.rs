@@ -2,13 +2,15 @@
 
 use super::{read, tracked_files};
 
-/// A type's name says what it holds, such as `PendingNotifications` or `ConnectionError`.
+/// Vague words that must not be used as type names. A type's name must say what it holds, such as
+/// `PendingNotifications` or `ConnectionError`.
 const RETIRED_TYPES: &str = "Accident Answer Answers Asked Asking Bell Claim Door Doorbell Facts Fate Found Headway Heard \
     Held Hold Kept Known Lap Lifeline Made Mending Moment News Noted Occasion Opening Patience Place Placed Planted \
     Question Questions Refusal Refused Remembered Room Said Seat Shown Stretch Stuck Taken Told Trouble Truth Turn \
     Urge Voice Wanted Wants Written";
 
-/// A file's name is the usual noun for its job, such as `authentication` or `recovery`.
+/// Vague words that must not be used as file names. A file's name must be the usual noun for its job, such as
+/// `authentication` or `recovery`.
 const RETIRED_FILES: &str = "accidents answer answers bell door edition facts forgetting giving headway lifeline luggage \
     mending moment noting opening planted questions refusal remembered room rot seats shedding stand_ins strangers \
     stretches taking";

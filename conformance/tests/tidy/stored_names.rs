@@ -20,14 +20,14 @@ const SHOWN_BY_DEBUG: &[(&str, &str)] = &[
     ("data-api/src/fault.rs", "ApiErrorKind"),
 ];
 
-/// The macro calls in this file list the stored names of query trees.
+/// The source file whose macro calls list the names under which query tree nodes are stored.
 const QUERY_TREE_NODES_FILE: &str = "engine/analyze/src/stored/nodes.rs";
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
-/// Returns the fields that a line declares, which are the words before a single colon.
+/// Returns the fields that a line of Rust source declares. These are the words that precede a single colon.
 fn declared_fields(line: &str) -> Vec<&str> {
     let mut parts = Vec::from_iter(line.split(": "));
     parts.pop();
@@ -66,7 +66,8 @@ fn type_members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
     names
 }
 
-/// Returns one line for each non-test type that has stored names: its top-level directory, followed by those names.
+/// Returns one line for each non-test type whose field or variant names are stored on disk or sent to other members. A
+/// line has the type's top-level directory, followed by those names.
 fn stored_names() -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for path in tracked_files("*.rs") {

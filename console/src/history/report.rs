@@ -78,8 +78,8 @@ pub(crate) struct ViewerPrivileges {
     pub databases: BTreeMap<u32, String>,
 }
 
-/// A period divided into bars of equal width. Bars begin at multiples of their width, so that their heights do not
-/// change as the period moves. The last bar may be shorter.
+/// A time period divided into chart bars of equal width. Each bar begins at a multiple of that width, so that its
+/// height does not change as the period moves. The last bar may cover less time.
 struct ChartBars {
     from_s: u64,
     to_s: u64,
@@ -202,7 +202,7 @@ impl LoadHistory {
     }
 }
 
-/// Whether a saved interval summary is made only of samples that are still in `seconds`.
+/// Whether every sample included in a saved interval summary is still among the in-memory samples in `seconds`.
 fn contains_only_samples(step: &IntervalSummary, seconds: &[Arc<ActivitySample>]) -> bool {
     step.summary.measures.keys().all(|instance| {
         let own = seconds.iter().filter(|second| second.source.0 == *instance);
@@ -271,7 +271,8 @@ impl ChartBars {
         layers.into_iter().map(describe).collect()
     }
 
-    /// Returns the rows of the Top SQL list. Each plan is listed with the time of the last bar in which it was seen.
+    /// Returns the rows of the Top SQL list. Each plan is listed with the time of the last chart bar in which the plan
+    /// was seen.
     fn top_sql_rows(
         &self,
         viewer: &ViewerPrivileges,

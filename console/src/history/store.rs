@@ -1,6 +1,6 @@
-//! Storage of the history in fixed slots of one page each. A summary's time, or a text's key, determines its slot, so
-//! there is no index and nothing to clean up. Each page is self-contained: a save may be interrupted at any point, and
-//! the next save completes it.
+//! Stores the console's history in fixed slots of one page each. A summary's slot is determined by its time, and a
+//! text's slot by its key, so there is no index and nothing to clean up. Each page is self-contained: a save may be
+//! interrupted at any point, and the next save completes it.
 
 use super::summary::{MAX_ROWS, StatementKey, Summary};
 use super::{ActivitySample, LoadHistory, TextKey, collect_texts, to_json};
@@ -25,7 +25,7 @@ pub(super) const TIERS: [RetentionTier; 4] = [
     RetentionTier { interval_s: 3600, retention_s: WEEK_S, first_slot: 2814 },
 ];
 const FIRST_TEXT_SLOT: u64 = 2984;
-/// The number of history pages for statement texts. The same number is used for plan texts.
+/// The number of history pages that store statement texts. Plan texts get the same number of pages.
 const TEXT_SLOT_COUNT: u64 = 500;
 
 /// Durable storage for the history: numbered slots of one page each.
@@ -89,7 +89,8 @@ impl IntervalSummary {
 }
 
 impl LoadHistory {
-    /// Saves the unsaved samples taken before `before_s`. Only one thread of the writer may call this.
+    /// Saves the unsaved samples taken before `before_s`. Only the writer instance may call this, and from only one
+    /// thread.
     ///
     /// # Errors
     /// Fails if a history page cannot be read or written.

@@ -41,7 +41,7 @@ pub enum Metric {
     Calls,
     /// The total execution time of the successful statements.
     CallTimeUs,
-    /// Responses to clients that waited for a write quorum.
+    /// The number of responses to clients that had to wait for a write quorum first.
     CommitWaits,
     /// The total time spent waiting for a write quorum.
     CommitWaitUs,
@@ -65,7 +65,7 @@ pub enum Metric {
     WriterSampleCount,
     /// How long the oldest bulk write that is not yet durable has been waiting.
     BacklogUs,
-    /// Time that sessions were throttled until earlier records were durable.
+    /// Time that sessions were throttled while waiting for earlier log records to become durable.
     QuorumThrottleUs,
     /// Time that sessions were throttled because the storage nodes' logs were filling up.
     CoalescingThrottleUs,
@@ -73,8 +73,8 @@ pub enum Metric {
     ReaderThrottleUs,
     /// Time that sessions were throttled because archiving was lagging.
     ArchiveThrottleUs,
-    /// The number of measurements that include `Connections`, `Errors` and `Deadlocks`. Release 0.5.0 does not measure
-    /// those.
+    /// The number of samples that include the metrics `Connections`, `Errors` and `Deadlocks`. Samples from release
+    /// 0.5.0 lack these three.
     ClientSampleCount,
     /// The number of client sessions.
     Connections,
@@ -129,7 +129,8 @@ impl StatementStats {
         self.waits.values().copied().fold(0, u64::saturating_add)
     }
 
-    /// Returns the statement's total time: the larger of the sampled and the measured time.
+    /// Returns the statement's total time: the larger of the time estimated from its activity samples (one second each)
+    /// and its measured execution time.
     pub fn total_time_us(&self) -> u64 {
         self.sample_count().saturating_mul(1_000_000).max(self.time_us)
     }
@@ -169,7 +170,7 @@ impl Summary {
         add_saturating(&mut self.metric_sums_mut(instance, measure as usize + 1)[measure as usize], amount);
     }
 
-    /// Adds `count` statements to a bucket of the latency histogram.
+    /// Adds `count` statements to the latency histogram's bucket for `time_us`.
     pub fn add_latency(&mut self, time_us: u64, count: u64) {
         add_saturating(self.latencies.entry(time_us).or_default(), count);
     }

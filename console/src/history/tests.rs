@@ -35,8 +35,8 @@ fn open_history(memory: &Arc<Mutex<MemoryPages>>) -> LoadHistory {
     )
 }
 
-/// Builds a sample in which two sessions run the busiest statement, and `others` more sessions each have their own
-/// role, names and statement.
+/// Builds an activity sample. Two of its sessions run the busiest statement, and `others` further sessions each have a
+/// distinct role, names and statement.
 fn sample(instance: &str, at_s: u64, others: u32) -> ActivitySample {
     let (mut summary, mut texts) =
         (Summary::default(), vec![((BUSIEST_STATEMENT, None), "heavy".to_string())]);
@@ -185,7 +185,7 @@ fn sorting_and_search_include_statements_outside_the_top_list() {
     assert_eq!(report(json!({}))["percentiles_ms"], json!({ "p50": [0.01], "p95": [0.5], "p99": [0.5] }));
 }
 
-/// Creates an instance whose events are saved in `memory`.
+/// Creates a load history for the instance `name`, whose events are saved in `memory`.
 fn history_with_events(name: &str, memory: &Arc<Mutex<MemoryPages>>) -> (Arc<RecentEvents>, LoadHistory) {
     let recent = Arc::<RecentEvents>::default();
     recent.set_instance(name);

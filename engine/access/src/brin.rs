@@ -159,8 +159,8 @@ impl Brin {
         Ok(())
     }
 
-    /// Returns the index entries of a block range, and the version number to use for its next entry, which is higher
-    /// than that of any existing one.
+    /// Returns the index entries of a block range, and the version number to use for the range's next entry, which is
+    /// higher than that of any existing entry.
     fn range_entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<Entry>, u32)> {
         let prefix = [blocks.start, blocks.end].map(u32::to_be_bytes);
         let mut scan = BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix.as_flattened()));

@@ -13,7 +13,7 @@ const EXTRA_STEPS_ALLOWED: BlockNo = 64;
 pub(crate) struct CycleDetector(BlockNo);
 
 impl CycleDetector {
-    /// Counts a step to `page`, and fails if there have been too many.
+    /// Counts a step to `page`, and fails if the traversal has taken too many steps, which indicates a cycle.
     #[inline]
     pub(crate) fn count_step(&mut self, index: &Relation, page: &Page) -> PgResult<()> {
         self.0 += 1;

@@ -243,7 +243,7 @@ impl Engine {
         Ok(self.register_handle(self.gists.write(), node, opened))
     }
 
-    /// Opens an index of either kind.
+    /// Opens a B-tree or GiST index.
     ///
     /// # Errors
     /// `58P01` if the storage does not exist, or an error from the volume.

@@ -39,7 +39,7 @@ impl FreeBlocks {
         self.lock().allocated.retain(|&taken| taken != block);
     }
 
-    /// Returns an allocated block that was not needed to the list.
+    /// Returns a block to the free list, after it was allocated but turned out not to be needed.
     pub(crate) fn release(&self, block: BlockNo) {
         let mut listed = self.lock();
         listed.allocated.retain(|&taken| taken != block);

@@ -32,8 +32,8 @@ use redoubt_txn::TxnManager;
 use crate::free_blocks::FreeBlocks;
 use crate::gist::node::{FLAG_FREE, Node, NodeHeader};
 
-/// The maximum size of an entry, including its TID. It is small enough that both halves of a split node, and the keys
-/// that the split changes, always fit.
+/// The maximum size of an entry, including its TID. It is small enough that both halves of a split node always fit on
+/// their pages, as do the keys that the split changes.
 pub const MAX_GIST_ENTRY_BYTES: usize = 2000;
 
 /// The root's block, which never changes. When the root is split, its entries move to two new child nodes.

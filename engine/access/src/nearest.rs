@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The TID stored in index entries that belong to no row. It matches no row, so vacuum never removes these entries.
 const DUMMY_TID: Tid = Tid { block: u32::MAX, slot: 0 };
-/// A vector is stored in chunks of this size, four to a page.
+/// The size of the chunks in which a vector is stored. Four chunks fit on a page.
 const VECTOR_CHUNK_BYTES: usize = 1960;
 /// The factor by which the number of HNSW candidates or IVFFlat lists to examine grows each time that a search is
 /// repeated to find more rows.
@@ -31,7 +31,7 @@ pub struct VectorIndex {
     tree: Arc<BTree>,
     method: VectorIndexMethod,
     class: &'static VectorClass,
-    /// A cache of the vectors of graph nodes, which never change.
+    /// A cache of the vectors of graph nodes. A node's vector never changes.
     vector_cache: FxHashMap<u64, Arc<[u8]>>,
     cache_bytes: usize,
     /// Hints for the positions of the vectors in the B-tree.
@@ -194,8 +194,8 @@ impl SearchRound {
 }
 
 impl NearestSearch {
-    /// Starts a search. `search_width` is `hnsw.ef_search` or `ivfflat.probes`, and grows up to `max_search_width` as
-    /// more rows are requested.
+    /// Starts a search. `search_width` is the value of `hnsw.ef_search` or `ivfflat.probes`. The width grows up to
+    /// `max_search_width` as more rows are requested.
     ///
     /// # Errors
     /// `XX000` for a value of the wrong type.

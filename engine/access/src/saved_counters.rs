@@ -1,4 +1,4 @@
-//! Persists the table counters that autovacuum uses in the volume, so that the next writer starts with them.
+//! Stores in the volume the per-table counters that autovacuum uses, so that the next writer starts with them.
 //!
 //! A page's special area is an array of records, each a key and [`COUNTERS_PER_RECORD`] counters, all little-endian
 //! `u64`s. Key 0 marks a free record. A record never moves, so a save examines and logs only the records that have
@@ -93,10 +93,10 @@ impl SavedCounters {
         }
     }
 
-    /// Writes the changed records. Returns an LSN; the records are durable once the log is durable up to it.
+    /// Writes the changed records. Returns the LSN up to which the log must be durable for those records to be durable.
     ///
     /// # Errors
-    /// Returns any error from the volume. The next save then writes the rest.
+    /// Returns any error from the volume. The next save then writes the remaining records.
     pub fn save(&mut self, space: &Space) -> PgResult<Lsn> {
         let mut end = Lsn::ZERO;
         while let Some(block) = self.unsaved_positions.first().map(|at| at / RECORDS_PER_PAGE) {

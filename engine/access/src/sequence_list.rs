@@ -8,7 +8,7 @@ use redoubt_page::{Lsn, Op, PatchTarget};
 
 use crate::heap::TableId;
 
-/// The capacity of the list, which bounds the number of sequences that a failover must read.
+/// The capacity of the list of pre-logged sequences, which bounds the number of sequences that a failover must read.
 pub const MAX_ENTRIES: usize = 64;
 const ENTRY_BYTES: usize = 32;
 const EMPTY_LIST: [u8; MAX_ENTRIES * ENTRY_BYTES] = [0; MAX_ENTRIES * ENTRY_BYTES];
@@ -17,19 +17,20 @@ const RELATION_KEY: RelKey = RelKey::main(PRELOGGED_SEQUENCES_NODE);
 /// An entry in the list of sequences.
 #[derive(Clone, Copy)]
 pub struct ListedSequence {
-    /// The sequence's relation file number. The sequence may have been dropped since it was listed, but the number is
-    /// not reused while it is in the list.
+    /// The sequence's relation file number. The sequence may have been dropped since it was added to the list of
+    /// pre-logged sequences, but the number is not reused while it is in that list.
     pub node: RelNode,
     /// The ID that identifies the sequence in messages.
     pub table: TableId,
-    /// The sequence's increment. Changing it gives the sequence new storage.
+    /// The sequence's increment. It is constant for this entry, because changing it gives the sequence a new relation
+    /// file.
     pub increment: i64,
 }
 
-/// Returns the listed sequences.
+/// Returns the sequences in the list of pre-logged sequences.
 ///
 /// # Errors
-/// `XX001` if the page is not such a list, or an error from the volume.
+/// `XX001` if the page does not hold such a list, or an error from the volume.
 pub fn read(space: &Space) -> PgResult<Vec<ListedSequence>> {
     let Some(relation) = space.relation(RELATION_KEY)?.filter(|relation| relation.nblocks() > 0) else {
         return Ok(Vec::new());
@@ -57,7 +58,7 @@ pub fn set_entry(
     write(space, entry, fields.map(i64::to_le_bytes).as_flattened()).map(drop)
 }
 
-/// Empties the list, and returns the LSN of that change.
+/// Empties the list of pre-logged sequences, and returns the LSN of that change.
 ///
 /// # Errors
 /// Returns any error from the volume.

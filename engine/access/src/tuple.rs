@@ -75,8 +75,8 @@ pub(crate) mod mask {
     /// The command field is a combo command ID, because one transaction both inserted and deleted or updated this
     /// version.
     pub(crate) const COMBO_CID: u16 = 32;
-    /// The transaction that created this version had locked the previous one. This only affects the system column
-    /// `xmax`.
+    /// The transaction that created this version had locked the row's previous version. This only affects the system
+    /// column `xmax`.
     pub(crate) const LOCKED_BY_UPDATER: u16 = 64;
 }
 

@@ -19,7 +19,7 @@ const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 pub struct WorkerCount(pub usize);
 
 impl WorkerCount {
-    /// Returns up to `allowed` workers, limited by the number of other CPU cores.
+    /// Returns a count of up to `allowed` workers, limited by the number of CPU cores besides the caller's.
     pub fn up_to(allowed: usize) -> Self {
         static CORE_COUNT: OnceLock<usize> = OnceLock::new();
         Self(
@@ -86,8 +86,8 @@ impl WorkerCount {
         items: &mut [T],
         order: impl Fn(&T, &T) -> std::cmp::Ordering + Sync,
     ) -> PgResult<()> {
-        /// The minimum and maximum number of items that one worker sorts as one task. Fewer are not worth a thread, and
-        /// more would delay interrupts.
+        /// The minimum and maximum number of items that one worker sorts as one task. Fewer items are not worth a
+        /// thread, and more would delay the handling of interrupts.
         const PART_SIZE_LIMITS: (usize, usize) = (1 << 13, 1 << 19);
         if items.is_sorted_by(|a, b| order(a, b).is_le()) {
             return Ok(());

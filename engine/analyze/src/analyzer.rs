@@ -52,7 +52,7 @@ pub enum ParseExprKind {
     Offset,
     /// A VALUES list.
     Values,
-    /// The only row of an INSERT ... VALUES, which is treated like a target list.
+    /// An expression in an INSERT ... VALUES that has a single row. Such a row is treated like a target list.
     SingleValues,
     /// The condition of a CHECK constraint.
     CheckConstraint,
@@ -144,7 +144,8 @@ impl NestingDepth {
     /// The maximum nesting depth of query levels. Planning a deeper query could overflow the session's stack.
     const MAX: usize = 1200;
 
-    /// Records that `levels` more levels lie below the current one. Fails if that exceeds the maximum depth.
+    /// Records that `levels` more query levels are nested inside the current one. Fails if that exceeds the maximum
+    /// nesting depth.
     pub(crate) fn check_additional_levels(&mut self, levels: usize) -> PgResult<()> {
         self.deepest = self.deepest.max(self.current + levels);
         if self.current + levels > Self::MAX { Err(redoubt_sql::stack_depth_error()) } else { Ok(()) }

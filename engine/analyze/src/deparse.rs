@@ -94,7 +94,7 @@ const INDENT: i32 = 8;
 const INDENT_JOIN: i32 = 4;
 /// Indentation of the continuation lines of a list.
 const INDENT_LIST: i32 = 4;
-/// The indentation, in columns, beyond which further nesting is indented by less.
+/// The indentation, in columns, beyond which each further nesting level adds less indentation than usual.
 const INDENT_SOFT_LIMIT: i32 = 40;
 
 /// The state of the deparser while it prints a tree as SQL.
@@ -150,8 +150,8 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Starts a new line with a keyword. `before` and `after` change the indentation, and `extra` indents this line
-    /// only.
+    /// Starts a new line with a keyword. `before` is added to the indentation before the keyword is printed, and
+    /// `after` afterwards. `extra` indents this line only.
     fn print_keyword(&mut self, word: &str, before: i32, after: i32, extra: i32) {
         if self.is_one_line {
             return self.print_text(word);

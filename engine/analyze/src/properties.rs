@@ -25,7 +25,8 @@ pub use text_casts::{
     is_valid_stored_expr, types_cast_to_text,
 };
 
-/// Number of `numeric` values with a declared precision that can be combined without risk of overflow.
+/// The maximum number of `numeric` operands, each with a declared precision, that arithmetic can combine without risk
+/// of overflow.
 const MAX_NUMERIC_OPERANDS: usize = 32;
 
 impl Call {
@@ -76,8 +77,8 @@ pub fn is_immutable(expr: &Expr) -> bool {
     is_immutable_with_io_check(expr, &text_casts::has_immutable_io)
 }
 
-/// Whether an expression is immutable. `is_fixed` decides whether a type's text input or output function counts as
-/// immutable.
+/// Whether an expression is immutable. The callback `is_fixed` decides whether a given type's text input or output
+/// function counts as immutable.
 fn is_immutable_with_io_check(expr: &Expr, is_fixed: &dyn Fn(Oid, IoStep) -> bool) -> bool {
     /// The function OIDs of `text || anynonarray` and `anynonarray || text`. They are declared stable only because some
     /// types have stable output functions.
@@ -96,7 +97,7 @@ fn is_immutable_with_io_check(expr: &Expr, is_fixed: &dyn Fn(Oid, IoStep) -> boo
 }
 
 /// Whether the expression reveals nothing about a row except through its result: not by an error, a notice or a side
-/// effect. `is_unconstrained` tests that a type is not a domain with constraints.
+/// effect. The callback `is_unconstrained` must return false for a domain with constraints, and true for other types.
 pub fn is_leakproof(expr: &Expr, is_unconstrained: &dyn Fn(Oid) -> bool) -> bool {
     !visit::any_node(expr, &mut |node, _| {
         let is_harmless = match node {
@@ -190,8 +191,8 @@ fn count_bounded_operands(operands: &[Expr]) -> Option<usize> {
     operands.iter().map(of_one).sum()
 }
 
-/// Whether an aggregate may raise an error. Aggregates have no implementation symbol, so the built-in ones are
-/// recognized by name.
+/// Whether an aggregate may raise an error. Built-in aggregates are recognized by name, because unlike functions they
+/// have no symbol that identifies their implementation.
 fn aggregate_can_fail(call: &Aggregate) -> bool {
     let is_total = match &*call.name {
         "sum" | "avg" => matches!(call.ty.type_oid, types::INT8 | types::NUMERIC),

@@ -73,11 +73,12 @@ pub struct Query {
     pub group_by: Vec<SortGroup>,
     /// Expanded grouping sets, each a list of indexes into `group_by`; `None` for plain GROUP BY.
     pub grouping_sets: Option<Vec<Vec<usize>>>,
-    /// The GROUP BY clause before expansion into grouping sets, for deparsing. Trees from earlier releases lack it.
+    /// The GROUP BY clause before expansion into grouping sets, for deparsing. It is absent from trees stored by
+    /// earlier releases.
     pub written_groups: Option<Box<OriginalGroupBy>>,
     /// The HAVING condition.
     pub having: Option<Expr>,
-    /// Whether the query aggregates (aggregates present, or GROUP BY, or HAVING).
+    /// Whether this is an aggregate query: it has aggregate calls, GROUP BY or HAVING.
     pub has_aggs: bool,
     /// Window definitions that `Expr::WindowFunc::window` indexes.
     pub windows: Vec<WindowClause>,
@@ -104,7 +105,7 @@ pub struct Query {
     pub constraint_deps: Vec<Oid>,
     /// INSERT's OVERRIDING SYSTEM VALUE (true) or OVERRIDING USER VALUE (false).
     pub overriding_system: Option<bool>,
-    /// The additional queries that rules produced from the statement.
+    /// The additional queries that rewrite rules (CREATE RULE) produced from the statement.
     pub rewritten: Option<Box<RuleQueries<Query>>>,
     /// The statement's hint comment. Subqueries and stored trees have none.
     pub hints: Option<Arc<redoubt_sql::HintComment>>,
@@ -128,7 +129,7 @@ pub struct MergeWhenClause {
     pub condition: Option<Expr>,
     /// The action to take.
     pub command: MergeCommand,
-    /// The column assignments of the INSERT or UPDATE action.
+    /// The column assignments of this WHEN clause's INSERT or UPDATE action.
     pub assigned: Vec<TargetEntry>,
     /// The OVERRIDING clause of an INSERT action: true for SYSTEM VALUE, false for USER VALUE.
     pub overriding_system: Option<bool>,
@@ -156,7 +157,7 @@ pub struct RangeTblEntry {
     pub alias: Arc<str>,
     /// Whether the query gave the relation an alias that equals its name.
     pub repeats_name: bool,
-    /// Whether the query gave column aliases that all equal the columns' names.
+    /// Whether the query specified column aliases, and each one equals its column's own name.
     pub repeats_columns: bool,
     /// Column names after aliasing; dropped columns are present with an empty name.
     pub column_names: Vec<Arc<str>>,
@@ -180,13 +181,13 @@ pub struct RangeTblEntry {
     /// For a statement that both inserts and updates, the updated columns. `modified_columns` then holds the inserted
     /// ones.
     pub also_updated: Vec<i16>,
-    /// The relation on which privileges are checked: the relation itself, the view that a subquery was expanded from,
-    /// or 0 for no check.
+    /// The OID of the relation on which privileges are checked. It is the entry's own relation or, for a subquery
+    /// expanded from a view, that view. 0 means no check.
     pub perms_relid: Oid,
     /// The role whose privileges are checked: 0 for the current user, or the view's owner inside a view.
     pub check_as_user: Oid,
-    /// Whether the entry is read by a `security_invoker` view, so that the current user's privileges apply regardless
-    /// of any enclosing view.
+    /// Whether the entry is inside a `security_invoker` view. If so, the current user's privileges apply to it, even if
+    /// that view is nested in another view.
     pub for_invoker: bool,
     /// The table's TABLESAMPLE clause.
     pub sample: Option<Box<TableSample>>,
@@ -211,7 +212,8 @@ pub enum SampleMethod {
     Bernoulli,
     /// Samples whole blocks.
     System,
-    /// Samples whole blocks, up to a number of rows. Holds the OID of the extension's handler function.
+    /// Samples whole blocks, up to a number of rows (the `tsm_system_rows` extension). Holds the OID of the extension's
+    /// handler function.
     SystemRows(Oid),
 }
 
@@ -251,8 +253,8 @@ pub enum RteKind {
     },
     /// A subquery in FROM, a view, or a leaf of a set operation.
     Subquery(Box<Query>),
-    /// A JOIN; its columns are expressions over the two sides (merged USING columns are
-    /// COALESCEs for full joins). Vars never point at joins: the analyzer expands them.
+    /// A JOIN. Its columns are expressions over its two inputs, and a merged USING column of a full join is a COALESCE.
+    /// A `Var` never refers to a join's entry, because the analyzer substitutes those expressions.
     Join,
     /// A function call in FROM, or several calls for ROWS FROM.
     Function {
@@ -271,7 +273,7 @@ pub enum RteKind {
         levels_up: usize,
         /// The CTE's index in the `ctes` of the query that defines it.
         index: usize,
-        /// Whether the reference is in the CTE's recursive term, and so reads the working table.
+        /// Whether this is the CTE's reference to itself in its recursive term, which reads the working table.
         self_reference: bool,
         /// The values of outer queries that the CTE's query refers to. The planner fills this in when it removes the
         /// CTE's definition from the query tree. The CTE reference then still shows that it depends on the outer row.
@@ -440,7 +442,7 @@ pub enum LockWait {
 pub struct Cte {
     /// The CTE's name.
     pub name: Arc<str>,
-    /// The CTE's query. For a recursive CTE, the set operation of both terms.
+    /// The CTE's query. For a recursive CTE, this is the UNION of its non-recursive and recursive terms.
     pub query: Box<Query>,
     /// Whether the CTE refers to itself.
     pub recursive: bool,
@@ -475,7 +477,7 @@ pub enum SetOperation {
         right: Box<SetOperation>,
         /// The types of the result columns.
         columns: Vec<ColumnType>,
-        /// Grouping keys over the result columns (`target` is the column's index); empty for ALL unions.
+        /// The grouping keys over the result columns; each key's `target` is a column index. Empty for UNION ALL.
         keys: Vec<SortGroup>,
     },
 }
@@ -498,7 +500,7 @@ pub struct OnConflict {
     pub target: Option<Box<ConflictTarget>>,
     /// The arbiter indexes, as inferred by the analyzer. If empty, a conflict in any unique index counts.
     pub arbiter_indexes: Vec<Oid>,
-    /// DO UPDATE's assignments (`target_attno` set); empty for DO NOTHING.
+    /// The assignments of DO UPDATE, each with its column in `target_attno`. Empty for DO NOTHING.
     pub set: Vec<TargetEntry>,
     /// Whether the action is DO UPDATE rather than DO NOTHING.
     pub do_update: bool,

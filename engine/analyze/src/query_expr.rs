@@ -23,8 +23,8 @@ pub enum Expr {
         /// The parameter's type.
         ty: ColumnType,
     },
-    /// A call of a function, operator or cast function: they differ only in how EXPLAIN and
-    /// pg_get_viewdef print them.
+    /// A call of a function, an operator or a cast function. The three differ only in how EXPLAIN and `pg_get_viewdef`
+    /// print them.
     Call(Box<Call>),
     /// A cast between binary-compatible types, which changes the type but not the datum.
     Relabel {
@@ -65,7 +65,7 @@ pub enum Expr {
         arg: Box<Expr>,
         /// Whether the test is IS NOT NULL rather than IS NULL.
         negated: bool,
-        /// Whether the argument is a composite value, whose fields are tested.
+        /// Whether the argument is a composite value, in which case each of its fields is tested for NULL.
         row: bool,
     },
     /// An IS [NOT] TRUE, FALSE or UNKNOWN test.
@@ -91,8 +91,8 @@ pub enum Expr {
         /// The result type, which is that of the first argument.
         ty: ColumnType,
     },
-    /// A CASE expression. If it has an `arg`, each WHEN condition compares a `CaseTest` placeholder for `arg` with a
-    /// value.
+    /// A CASE expression. In a simple CASE, which has an `arg`, each WHEN condition compares a value with a `CaseTest`
+    /// placeholder that stands for `arg`.
     Case {
         /// The argument of a simple CASE.
         arg: Option<Box<Expr>>,
@@ -105,11 +105,13 @@ pub enum Expr {
     },
     /// A placeholder for the value being tested in a simple CASE, or for the current element in an array cast.
     CaseTest(ColumnType),
-    /// A computed column of a subquery below an outer join. Only the planner creates these.
+    /// A computed column of a subquery on the nullable side of an outer join. It is NULL where the join found no row.
+    /// Only the planner creates such nodes.
     Placeholder {
         /// An expression that is true if the outer join found a row of the subquery, and NULL otherwise.
         presence: Box<Expr>,
-        /// The column's value if the subquery has a row. Otherwise it must not be evaluated, and the result is NULL.
+        /// The column's value if the outer join found a row of the subquery. Otherwise this expression must not be
+        /// evaluated, and the result is NULL.
         value: Box<Expr>,
     },
     /// A COALESCE expression.
@@ -130,7 +132,7 @@ pub enum Expr {
     },
     /// A `left op ANY|ALL (array)` comparison. Long IN lists of constants are converted to this form.
     ScalarArrayOp {
-        /// The element operator; its arguments are the scalar and the array.
+        /// The call of the operator that is applied to each element. Its arguments are the scalar and the whole array.
         call: Box<Call>,
         /// Whether this is ANY rather than ALL.
         any: bool,
@@ -157,7 +159,7 @@ pub enum Expr {
     },
     /// Row-wise comparison `(a, b) < (c, d)`.
     RowCompare {
-        /// The ordering comparison of each pair of fields, most significant first.
+        /// For each pair of fields, most significant first, the call of the ordering operator that compares them.
         calls: Vec<Call>,
         /// The equality comparison of each pair of fields.
         equalities: Vec<Call>,
@@ -180,7 +182,7 @@ pub enum Expr {
     Subscript {
         /// The array or other container being subscripted.
         arg: Box<Expr>,
-        /// The lower and upper subscript of each dimension. Only slices have a lower one.
+        /// The lower and upper subscript of each dimension. The lower subscript is present only for a slice.
         indexes: Vec<(Option<Expr>, Option<Expr>)>,
         /// Whether the subscripts select a slice.
         slice: bool,
@@ -189,13 +191,14 @@ pub enum Expr {
     },
     /// A value with one part replaced: the result of assigning to an element or field of a column.
     Store(Box<PartialAssignment>),
-    /// An aggregate call; its argument expressions see the rows below the aggregation.
+    /// An aggregate call. Its argument expressions are evaluated on the input rows, before they are grouped.
     Aggregate(Box<Aggregate>),
     /// A `GROUPING(...)` call.
     Grouping {
-        /// The call's arguments, as indexes into the query's `group_by`.
+        /// The arguments of the GROUPING call, as indexes into the query's `group_by`.
         keys: Vec<usize>,
-        /// Number of query levels up to the GROUP BY that the call refers to.
+        /// The number of query levels above the current one at which the GROUP BY clause that this GROUPING call refers
+        /// to appears.
         levels_up: usize,
     },
     /// A window function call.
@@ -229,8 +232,8 @@ pub struct PartialAssignment {
     pub old: Expr,
     /// The part being replaced.
     pub part: AssignedPart,
-    /// The new value of the part. If this is a nested partial assignment, a `CaseTest` in it represents the part's old
-    /// value.
+    /// The new value of the assigned field, element or slice. If this is a nested partial assignment, a `CaseTest` in
+    /// it represents the old value of that part.
     pub new: Expr,
     /// Type of the whole value.
     pub ty: ColumnType,
@@ -243,7 +246,7 @@ pub enum AssignedPart {
     Field(i16),
     /// An element or a slice, as in [`Expr::Subscript`].
     Subscript {
-        /// The lower and upper subscript of each dimension. Only slices have a lower one.
+        /// The lower and upper subscript of each dimension. The lower subscript is present only for a slice.
         indexes: Vec<(Option<Expr>, Option<Expr>)>,
         /// Whether the subscripts select a slice.
         slice: bool,
@@ -291,15 +294,15 @@ impl std::hash::Hash for Position {
     fn hash<H: std::hash::Hasher>(&self, _state: &mut H) {}
 }
 
-/// Distinguishes subqueries and calls that are written identically but must be evaluated separately. The planner
-/// assigns it, and preserves it in copies.
+/// An ID that distinguishes subqueries and calls that are written identically but must be evaluated separately. The
+/// planner assigns the ID, and copies of a node keep it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EvaluationId(pub u32);
 
 /// A column reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Var {
-    /// Index into the range table of the query `levels_up` levels up.
+    /// The index of the column's relation in the range table of the query level that `levels_up` selects.
     pub rt: usize,
     /// The attribute number: 1-based for a user column, 0 for the whole row, and negative for a system column (-1 ctid,
     /// -2 xmin, -3 cmin, -4 xmax, -5 cmax, -6 tableoid) or for the planner's pseudo-column that shows whether an outer
@@ -322,7 +325,8 @@ pub struct Var {
 pub struct Call {
     /// The function's OID in `pg_proc`.
     pub proc_oid: Oid,
-    /// The built-in implementation. If `None`, the executor runs a language handler or reports 0A000.
+    /// The built-in implementation of the function. If `None`, the executor runs the handler of the function's
+    /// language, or fails with SQLSTATE 0A000.
     pub function: Option<ScalarFn>,
     /// The function's name, for messages and EXPLAIN.
     pub name: Arc<str>,
@@ -332,8 +336,8 @@ pub struct Call {
     pub properties: crate::properties::FunctionProperties,
     /// Whether the function returns a set.
     pub returns_set: bool,
-    /// Whether the last argument is the array of a VARIADIC parameter, either written with the keyword or built from
-    /// the arguments. Functions with VARIADIC "any" need this flag.
+    /// Whether the last argument is the array of a VARIADIC parameter, either passed with the VARIADIC keyword or built
+    /// from separate arguments. Functions declared with `VARIADIC "any"` need this flag.
     pub variadic: bool,
     /// Arguments, coerced to the declared types; defaults and VARIADIC arrays filled in.
     pub args: Vec<Expr>,
@@ -345,7 +349,7 @@ pub struct Call {
     pub input_collation: Oid,
     /// The syntax in which the call was written.
     pub form: CallForm,
-    /// Byte offset in the statement, for run-time errors and other messages.
+    /// The byte offset of the call in the statement's text, for run-time errors and other messages.
     pub position: Option<usize>,
 }
 
@@ -356,8 +360,8 @@ pub enum CallForm {
     Function,
     /// Special SQL syntax, such as EXTRACT, OVERLAY or AT TIME ZONE.
     SqlSyntax,
-    /// A call with named or defaulted arguments, such as `f(1, b => 2)`. Holds the index in `args` and the name of each
-    /// written argument.
+    /// A call with named or defaulted arguments, such as `f(1, b => 2)`. For each argument written in the call, holds
+    /// its index in `args` and its name, if it has one.
     Named(Arc<[(usize, Option<Arc<str>>)]>),
     /// `a op b` or `op a`, with the operator's oid and name.
     Operator {
@@ -375,7 +379,8 @@ pub enum CallForm {
 /// An aggregate call.
 #[derive(Clone, Debug)]
 pub struct Aggregate {
-    /// A unique ID if the call has a volatile argument, so that it is not merged with an identical call.
+    /// If the call has a volatile argument, a unique ID that keeps it from being merged with an identically written
+    /// call.
     pub identity: EvaluationId,
     /// `pg_proc.oid` of the aggregate.
     pub proc_oid: Oid,
@@ -558,7 +563,8 @@ impl Expr {
 }
 
 impl Expr {
-    /// Relabels the value with another modifier or collation of its type, if they differ.
+    /// Wraps the expression in a `Relabel` if `ty` has a different type modifier or collation than the expression's
+    /// type.
     #[must_use]
     pub fn relabel_if_needed(self, ty: ColumnType) -> Expr {
         if self.ty() == ty { self } else { Expr::Relabel { arg: Box::new(self), ty, explicit: false } }

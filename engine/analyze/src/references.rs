@@ -32,7 +32,8 @@ impl References {
     }
 }
 
-/// Collects the references of an expression whose columns are `Var`s with `rt` 0.
+/// Collects the columns and objects that an expression over one table refers to. The table must have range-table
+/// index 0.
 pub fn expr_references(expr: &Expr) -> References {
     let mut found = References::default();
     visit::rewrite(&mut expr.clone(), 0, &mut |node, _| {

@@ -14,22 +14,24 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use std::sync::Arc;
 
-/// Maximum number of rules and views between a statement and a table.
+/// Maximum number of rules and views that a statement may be rewritten through before it reaches a table.
 const MAX_RULE_DEPTH: usize = 100;
-/// Maximum number of rule actions for one statement. Rules with several actions multiply the count.
+/// The maximum total number of rule actions that one statement may fire. The count grows exponentially when rules with
+/// several actions fire each other.
 const MAX_RULE_ACTIONS: usize = 10_000;
 
-/// The queries that rules produced from a statement. Attached to the query or plan whose rows the client receives.
+/// The queries that rewrite rules produced from a statement. This struct is attached to the main query or its plan,
+/// which is the one whose rows the client receives.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RuleQueries<T> {
     /// The original statement's command type.
     pub command: CommandType,
-    /// The queries other than the one whose rows the client receives, in execution order.
+    /// The queries that rules add besides the main query, whose rows the client receives. They are in execution order.
     pub other_queries: Vec<T>,
     /// The number of `other_queries` that run before the main query, which is the one that this struct is attached to.
     /// `None` if the main query is only a placeholder.
     pub main_index: Option<usize>,
-    /// The query whose row count is reported for the statement, as an index among all executed queries.
+    /// The index, among all executed queries, of the query whose row count is reported in the statement's command tag.
     pub command_tag_index: Option<usize>,
     /// The kind of rule that applied, such as "DO ALSO". It appears in the error message when a statement that must
     /// rewrite to exactly one query does not.
@@ -114,8 +116,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Rewrites a query for its current target. `cascades` is set if a view above the target has WITH CASCADED CHECK
-    /// OPTION.
+    /// Rewrites a query for the relation that it currently modifies. `cascades` is set if the statement reached this
+    /// relation through a view that has WITH CASCADED CHECK OPTION.
     fn rewrite_for_target(
         &mut self,
         mut query: Query,
@@ -174,7 +176,7 @@ impl Analyzer<'_> {
         found.ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {relid}")))
     }
 
-    /// Reduces the query to one assignment per column, filling in the relation's defaults.
+    /// Rewrites the query's assignments so that there is one per column, filling in the relation's defaults.
     pub(crate) fn rewrite_target_list(&mut self, query: &mut Query, relation: &Relation) -> PgResult<()> {
         if query.command == CommandType::Merge {
             return self.in_new_level(|analyzer| analyzer.expand_when_targets(&mut query.merge, relation));
@@ -201,7 +203,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Runs `f` in a query level that holds the range table of an already analyzed query.
+    /// Runs `f` in a new query level whose range table is temporarily that of the already analyzed `query`.
     pub(crate) fn with_rtable<T>(
         &mut self,
         query: &mut Query,
@@ -215,7 +217,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Finishes rewriting a query once `relation` is known to be its final target.
+    /// Finishes rewriting a query, once `relation` is known to be the relation that it finally modifies.
     fn finish_rewrite(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
         if relation.kind == 'f' {
             self.catalog.check_foreign_table_writable(relation, query.command.error_verb())?;

@@ -42,7 +42,7 @@ pub fn serialize_query(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<
     serialize_tree(TreeKind::Query, query, catalog)
 }
 
-/// Serializes a view's query, with the origins of its columns.
+/// Serializes a view's query, together with the table column that each output column comes from.
 ///
 /// # Errors
 /// Fails if a constant cannot be serialized.
@@ -50,8 +50,8 @@ pub fn serialize_view(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<s
     Ok(wrap_in_envelope(&serialize_query(query, catalog)?, &query.target_list))
 }
 
-/// Returns the relations, types and functions that a serialized tree references, without reading the catalogs. An alias
-/// may cause a false positive.
+/// Returns the relations, types and functions that a serialized tree references, without reading the catalogs. It only
+/// scans the text, so an alias that looks like such a reference may cause a false positive.
 pub fn referenced_objects(text: &str) -> impl Iterator<Item = ObjectAddress> {
     text.split(['(', ')', ' ']).filter_map(|field| {
         let (name, value) = field.split_once(':')?;
@@ -156,8 +156,8 @@ impl Analyzer<'_> {
         printer.deparse_stored_expression(&stored.text, Some(&*source)).map(Some)
     }
 
-    /// Binds a column of a stored expression to this table. If the expression was copied from another table, the column
-    /// is matched by name.
+    /// Binds a column reference in a stored expression to the table in the current range table. If the expression was
+    /// copied from another table (`copied_from`), the column is matched by name.
     fn bind_column(&mut self, var: &mut Var, copied_from: Option<Oid>) -> PgResult<()> {
         // `pg_get_expr` may be called with any table, or none.
         let misfit = || PgError::new(code::INVALID_PARAMETER_VALUE, "expression contains variables");

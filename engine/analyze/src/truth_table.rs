@@ -13,14 +13,15 @@ type TruthValue = Option<bool>;
 #[derive(Clone, Copy, Debug)]
 pub struct TruthTable<'e> {
     /// The boolean expression that the condition tests, after removing NOT, IS tests and comparisons with constants.
-    /// Implication proofs assume that it is not volatile.
+    /// Proofs that one condition implies another assume that this operand is not volatile.
     pub operand: &'e Expr,
     /// The condition's results when the operand is false, true and NULL.
     results: [TruthValue; 3],
 }
 
 impl<'e> TruthTable<'e> {
-    /// Builds the truth table of a boolean expression. An expression of no recognized form is its own operand.
+    /// Builds the truth table of a boolean expression. If the expression is not a NOT, an IS test or another recognized
+    /// form, the table's operand is the expression itself.
     pub fn from_condition(condition: &'e Expr) -> Self {
         let found = match condition {
             Expr::Not(arg) => Some(Self::from_condition(arg).map_results(|truth| truth.map(|truth| !truth))),
@@ -52,7 +53,8 @@ impl<'e> TruthTable<'e> {
         })
     }
 
-    /// Whether `other` is false wherever this condition is true. If `null_fails`, NULL counts as false.
+    /// Whether `other` is false whenever this condition is true. If `null_fails` is set, a NULL result of `other`
+    /// counts as false.
     pub fn refutes(self, other: TruthTable<'_>, null_fails: bool) -> bool {
         self.holds_for_all_values(other, |own, other| {
             own != Some(true) || other.map_or(null_fails, |truth| !truth)

@@ -6,8 +6,8 @@
 
 use crate::query::*;
 
-/// Generates the shared and the mutable walker from one description of the tree, so that the two
-/// cannot disagree about what the children of a node are.
+/// Generates the read-only and the mutable tree walker from one description of the tree, so that the two cannot
+/// disagree about what the children of a node are.
 macro_rules! walkers {
     ($expr:ident, $query:ident, $from_item:ident, $calls:ident, $bound:ident, $iter:ident, $as_option:ident, [$($r:tt)+]) => {
         /// Calls `f` on the expression, and recursively on the children of each node for which `f` returns true.
@@ -233,8 +233,8 @@ pub fn for_each_child_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
     });
 }
 
-/// Returns the function calls that this node makes directly. Most of them are not `Expr` nodes themselves, so a tree
-/// walk visits only their arguments.
+/// Returns the function calls that this node itself makes, such as its comparison operators. Most of these calls are
+/// not `Expr` nodes, so a tree walk would visit only their arguments.
 pub fn direct_calls(node: &Expr) -> impl Iterator<Item = &Call> {
     let (calls, equalities, tests): (&[Call], &[Call], &[SubLinkTest]) = match node {
         Expr::Call(call)
@@ -285,7 +285,8 @@ pub fn for_each_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Qu
     });
 }
 
-/// Calls `f` on the query and on the queries reachable from it through range tables and WITH only.
+/// Calls `f` on the query and on the queries reachable from it through range tables and WITH clauses. Subqueries in
+/// expressions are not visited.
 fn for_each_rtable_and_cte_query(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query, usize)) {
     f(query, depth);
     for entry in &mut query.rtable {
@@ -301,7 +302,7 @@ fn for_each_rtable_and_cte_query(query: &mut Query, depth: usize, f: &mut dyn Fn
     }
 }
 
-/// Replaces parameters with the columns of a single row, so that `$1` becomes the first column.
+/// Replaces each parameter with a reference to a column of range-table entry 0, so that `$n` becomes column n.
 pub fn params_to_columns(expr: &mut Expr) {
     rewrite(expr, 0, &mut |node, _| {
         if let Expr::Param { number, ty } = node {

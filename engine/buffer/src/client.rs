@@ -85,7 +85,8 @@ pub fn pending_pages(read: impl StartedRead + 'static) -> PendingPages {
 }
 
 /// Converts a volume error to the SQL error sent to the client. On a fenced or failed writer the error is fatal and
-/// closes the connection: the outcome of its commits is unknown, so the error must not look like an abort.
+/// closes the connection, because the outcome of that writer's commits is unknown and the error must not look like an
+/// abort.
 pub fn to_pg_error(error: VolumeError) -> PgError {
     let (severity, state) = match &error {
         VolumeError::Fenced { .. } => (Severity::Fatal, code::ADMIN_SHUTDOWN),

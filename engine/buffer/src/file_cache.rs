@@ -77,8 +77,8 @@ impl FileCache {
         Self { files, shards: indexes.into_iter().map(shard).collect(), exceeds_ram: AtomicBool::new(false) }
     }
 
-    /// Records whether the file is too large for the kernel's page cache. While it fits, the cache minimizes CPU time
-    /// per miss. Otherwise it aims for one short disk read per miss.
+    /// Records whether the cache file is too large for the kernel's page cache. While the file fits, the file cache
+    /// minimizes CPU time per buffer pool miss. Otherwise it aims for one short disk read per miss.
     pub(crate) fn set_exceeds_ram(&self, exceeds_memory: bool) {
         if self.exceeds_ram.swap(exceeds_memory, Ordering::Relaxed) != exceeds_memory {
             self.files.allow_readahead(!exceeds_memory);

@@ -10,7 +10,8 @@ use redoubt_page::{Lsn, PageId};
 
 const LEVEL_BITS: u32 = 12;
 const FANOUT: usize = 1 << LEVEL_BITS;
-/// The maximum number of radix tree leaves that have one entry per page. They take 128 MiB and cover 128 GiB.
+/// The maximum number of radix tree leaves that have one entry per page. That many leaves use 128 MiB of memory and
+/// cover 128 GiB of the volume.
 const MAX_EXACT_LEAVES: usize = 4096;
 /// The number of entries in a coarse leaf of the radix tree. New leaves are coarse once `MAX_EXACT_LEAVES` leaves
 /// exist. In a coarse leaf, 64 adjacent pages share an entry, so a change to one looks like a change to all.
@@ -26,8 +27,8 @@ pub struct LastChangeLsns {
 }
 
 impl LastChangeLsns {
-    /// Returns an LSN that differs after every change of the page. It is updated before any snapshot can see the
-    /// change. To validate data read from the page, call this before reading it.
+    /// Returns an LSN that is different after every change of the page. It is updated before any snapshot can see the
+    /// change. To validate data read from the page later, call this before reading the page.
     #[inline]
     pub fn get(&self, page: PageId) -> Lsn {
         let leaf = get_or_create_child(

@@ -45,7 +45,8 @@ struct State {
 #[derive(Default)]
 struct PageHistory {
     lsns: Vec<Lsn>,
-    /// The newest version built so far, so that reading a page is not quadratic in its age.
+    /// The newest version of the page built so far. It is cached so that a read need not replay all of the page's
+    /// records again.
     image: Option<Page>,
 }
 
@@ -60,7 +61,8 @@ impl State {
         decode_record(&self.log[start..self.record_ends[index]]).expect("what was encoded decodes")
     }
 
-    /// Builds a page as of `at` by applying its records, from the cached image when that is not too new.
+    /// Builds a page as of `at` by applying its records. Starts from the cached image of the page, unless that image is
+    /// newer than `at`.
     fn build_page(&self, id: PageId, at: Lsn) -> Page {
         let Some(history) = self.pages.get(&id) else { return Page::never_written(id) };
         let mut page = match &history.image {

@@ -46,11 +46,12 @@ pub struct Mtr<'p> {
 struct LatchedPage {
     latch: Option<WriteLatch>,
     change_index: Option<usize>,
-    /// The page before its first change, saved only if redo is checked.
+    /// The page as it was before this mini-transaction first changed it. It is saved only if changes are verified by
+    /// replaying their redo records.
     before_image: Option<Page>,
 }
 
-/// Returns the consistency point of this thread's last mini-transaction.
+/// Returns the consistency point (the LSN of the last record) of this thread's last mini-transaction.
 pub fn last_appended_lsn() -> Lsn {
     LAST_APPENDED_LSN.get()
 }
@@ -176,7 +177,8 @@ impl<'p> Mtr<'p> {
         assert!(self.ops_bytes <= self.budget_bytes, "the MTR has more bytes than it reserved");
     }
 
-    /// Inserts an item without shifting slots. Logs it as a delta against the item in slot `source` if that is shorter.
+    /// Inserts an item without shifting slots. Logs the item as a delta against the one in `source_slot` if the delta
+    /// is shorter than the item.
     ///
     /// # Panics
     /// See [`Mtr::change`].

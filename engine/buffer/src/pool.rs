@@ -36,7 +36,7 @@ pub(crate) use copies::CopySlot;
 use in_flight::{FetchRegistrationGuard, InFlightFetch};
 pub use inspect::BufferState;
 
-/// The maximum usage count of a frame: the number of clock sweeps that it survives unused, as in PostgreSQL.
+/// The maximum usage count of a frame: the number of clock sweeps that an unused frame survives, as in PostgreSQL.
 const MAX_USAGE_COUNT: u8 = 4;
 /// The minimum number of frames per shard, so that a small pool is not split into uselessly small parts.
 const MIN_SHARD_FRAMES: usize = 64;
@@ -118,15 +118,15 @@ struct Slot {
     id: PageId,
     frame: Frame,
     usage_count: AtomicU8,
-    /// Whether the page was prefetched and has not been used yet. The read is counted for the first session that uses
-    /// it.
+    /// Whether the page was prefetched and has not been used yet. Its block read is counted in the statistics of the
+    /// first session that uses it.
     is_prefetched: AtomicBool,
     /// Whether the page was accessed since the last call of [`BufferPool::take_accessed_page_count`].
     was_accessed: AtomicBool,
 }
 
 impl Slot {
-    /// Pins the page. A prefetched page counts as a read for the first thread that pins it.
+    /// Pins the page. If it was prefetched, the first thread that pins it counts a block read in its usage statistics.
     #[inline]
     fn pin(&self) -> PinnedPage {
         if self.is_prefetched.load(Ordering::Relaxed) && self.is_prefetched.swap(false, Ordering::Relaxed) {
@@ -199,8 +199,9 @@ impl BufferPool {
         self.inner.shards.len() * self.inner.shard_capacity.load(Ordering::Relaxed)
     }
 
-    /// Turns the redo check on or off; it is on initially. With it, every mini-transaction applies its records to the
-    /// pages' before-images and compares the result byte by byte. This costs two copies of each changed page.
+    /// Turns the redo check on or off; it is on initially. With the check, every mini-transaction applies its records
+    /// to the pages' before-images and compares the result with the changed pages byte by byte. This costs two copies
+    /// of each changed page.
     pub fn set_checks_redo(&self, checks_redo: bool) {
         self.inner.checks_redo.store(checks_redo, Ordering::Relaxed);
     }

@@ -27,7 +27,7 @@ impl ColdReadCount {
         Self(COLD_READS.get())
     }
 
-    /// Whether the thread has used a page freshly fetched from storage since this count was taken.
+    /// Whether, since this count was taken, the current thread has used a page that had just been fetched from storage.
     #[inline]
     pub fn has_increased(self) -> bool {
         self != Self::now()
@@ -42,7 +42,7 @@ impl ColdReadCount {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadAhead {
     next_window: u16,
-    /// The number of items in the last window that have not been reached yet.
+    /// The number of items in the last read-ahead window that the scan has not reached yet.
     remaining_in_window: u16,
     cold_reads_at_last_step: Option<ColdReadCount>,
 }
@@ -61,8 +61,8 @@ impl ReadAhead {
         window
     }
 
-    /// Returns how many items of a list to prefetch now, starting with the current one. Callers that cannot observe
-    /// their own cache misses call this before each item.
+    /// Returns how many items of the caller's list to prefetch now, starting with the current item. Callers that cannot
+    /// tell whether an item caused a cache miss call this before each item.
     #[inline]
     pub fn next_prefetch_count(&mut self, pool: &BufferPool) -> usize {
         self.remaining_in_window = self.remaining_in_window.saturating_sub(1);
@@ -78,7 +78,7 @@ impl ReadAhead {
         self.remaining_in_window.into()
     }
 
-    /// Shortens the current window because only `items` of its items could be prefetched.
+    /// Shortens the current read-ahead window to `items` items, when only that many could be prefetched.
     pub fn shorten_window(&mut self, items: usize) {
         self.remaining_in_window = usize::from(self.remaining_in_window).min(items) as u16;
     }

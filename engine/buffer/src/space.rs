@@ -388,7 +388,8 @@ impl Space {
     }
 
     /// Like [`Space::free_dead_relations`], but stops after finding a few transactions that are still running or not
-    /// yet visible to all snapshots. A single old snapshot can keep any number of transactions in that state.
+    /// yet visible to all snapshots. It stops because one old snapshot can keep any number of transactions in that
+    /// state.
     ///
     /// # Errors
     /// See [`Space::free_dead_relations`].

@@ -26,7 +26,8 @@ pub(crate) struct StripedCounters {
 struct Stripe([AtomicU64; 8]);
 
 impl StripedCounters {
-    /// Adds to a counter, and returns the previous value of this thread's stripe.
+    /// Adds to a counter. Returns the previous value of this thread's stripe (its share of the counter), not of the
+    /// total.
     #[inline]
     pub(crate) fn add(&self, index: usize, amount: u64) -> u64 {
         let part = self.thread_counter(index);

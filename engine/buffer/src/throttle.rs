@@ -11,7 +11,8 @@ use crate::WaitEvent;
 use crate::pool::BufferPool;
 
 impl BufferPool {
-    /// Waits if the session has written a lot and the log is behind. Otherwise it costs only a comparison.
+    /// Waits if the session has written a lot of log and durability is lagging. When there is no need to wait, the call
+    /// costs only a comparison.
     ///
     /// # Errors
     /// Fails if the statement is interrupted while waiting.

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use crate::striped::StripedCounters;
 
-/// A usage counter. The first five are also counted per relation.
+/// A resource usage counter. The first five variants are also counted per relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UsageCounter {
     /// Blocks found in the pool.

@@ -50,8 +50,8 @@ pub trait PageVolume: Send + Sync + 'static {
         Box::new(move || ids.iter().map(|id| self.read_page(*id, at)).collect())
     }
 
-    /// Reads several pages, which may contain only the rows that pass the filter. A page that cannot be read is
-    /// omitted. May block.
+    /// Reads several pages through a row filter, so a returned page may lack the rows that fail the filter. A page that
+    /// cannot be read is omitted. May block.
     fn read_filtered(&self, ids: &[PageId], at: Lsn, _filtering: &FilteredScan) -> Vec<Page> {
         ids.iter().flat_map(|id| self.read_page(*id, at)).collect()
     }

@@ -32,7 +32,7 @@ pub enum WaitEvent {
     ClientRead,
     /// Waiting for the client to read its responses.
     ClientWrite,
-    /// Waiting for the throttle, after the session has written a lot.
+    /// Waiting because the session is being throttled after writing heavily.
     WriteThrottle,
 }
 
@@ -77,8 +77,8 @@ impl WaitEvent {
         }
     }
 
-    /// Returns the process-wide totals for this event. Returns `None` for events that occur in short statements, which
-    /// are not timed.
+    /// Returns the process-wide totals for this wait event. Returns `None` for the events that occur even in short
+    /// statements, because those waits are not timed.
     pub fn totals(self) -> Option<&'static WaitTotals> {
         static TOTALS: [WaitTotals; WaitEvent::ALL.len()] =
             [const { WaitTotals::new() }; WaitEvent::ALL.len()];
@@ -123,7 +123,7 @@ impl WaitEventSlot {
         *self.0.lock()
     }
 
-    /// Publishes an event until the returned guard is dropped.
+    /// Shows `wait` as the current wait event until the returned guard is dropped.
     #[must_use]
     pub fn publish(&self, wait: WaitEvent) -> impl Sized {
         WaitEventGuard(self, self.0.lock().replace(wait))

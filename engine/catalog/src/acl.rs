@@ -219,7 +219,7 @@ pub enum AclObjectKind {
 }
 
 impl AclObjectKind {
-    /// Returns every privilege that applies to this kind of object in any supported version.
+    /// Returns every privilege that applies to this kind of object in any supported PostgreSQL version.
     pub fn privileges_in_any_version(self) -> Privileges {
         if self == AclObjectKind::Table {
             self.all_privileges().union(Privileges::MAINTAIN)

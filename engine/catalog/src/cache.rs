@@ -86,7 +86,7 @@ pub enum LookupKind {
 }
 
 impl LookupKind {
-    /// Whether cached plans track their dependencies on this kind of lookup by individual key.
+    /// Whether cached plans track their dependencies on this kind of lookup key by key, rather than as one group.
     pub(crate) fn is_tracked_by_plans(self) -> bool {
         matches!(
             self,
@@ -152,7 +152,8 @@ impl<'a> KeyRef<'a> {
         KeyRef { lookup, first_oid, second_oid, name: None }
     }
 
-    /// Returns the key for a lookup by name in a schema. `schema` is 0 if the lookup does not involve one.
+    /// Returns the cache key for looking up an object by name in a schema. `schema` is 0 for objects that do not belong
+    /// to a schema.
     pub fn by_name(lookup: LookupKind, schema: Oid, name: &'a str) -> Self {
         KeyRef { lookup, first_oid: schema, second_oid: 0, name: Some(name) }
     }
@@ -252,10 +253,11 @@ impl Shard {
 }
 
 const SHARD_COUNT: usize = 16;
-/// A shard is cleared when it reaches this many entries. This only bounds memory; it is not sized to a working set.
+/// A cache shard is cleared when it reaches this many entries. The limit only bounds memory use, and is not tuned to
+/// fit a typical workload.
 const MAX_SHARD_ENTRIES: usize = 16 * 1024;
-/// The capacity that a shard's hash table retains on invalidation. Invalidations can be frequent, and clearing takes
-/// time proportional to capacity, used or not.
+/// The capacity that a shard's hash table retains on invalidation. It is limited because invalidations can be frequent,
+/// and clearing takes time proportional to capacity, used or not.
 pub(crate) const RETAINED_CAPACITY: usize = 256;
 /// The maximum number of keys for which a cache shard stores the LSN of the last change. At this limit the LSNs are
 /// discarded, and the shard's `default_last_change` is raised to at least the highest of them.

@@ -3,7 +3,7 @@
 //! An enum value contains its label's position (a float) and OID, and values sort by that pair. Values are stored in
 //! rows, index keys, stored query trees and other sessions' plans, so a label's pair can never change. The position
 //! equals `enumsortorder` until that column is renumbered. After that, the positions are stored in a `pg_seclabel` row,
-//! keyed by the type's OID and the class of `pg_enum`.
+//! whose object is the type's OID and whose class is the OID of `pg_enum`.
 
 use crate::index_oids as index;
 use crate::rows::{CatalogRow, PgEnum, PgSeclabel};
@@ -17,7 +17,8 @@ use redoubt_functions::{Datum, EnumValue, Oid};
 const OID_GAP_DIVISOR: u64 = 32;
 
 impl CatalogView<'_> {
-    /// Whether an enum was renumbered, so that the positions in its values differ from `enumsortorder`.
+    /// Whether an enum's labels were renumbered, so that the sort positions stored in values of the type differ from
+    /// `enumsortorder`.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
@@ -26,20 +27,21 @@ impl CatalogView<'_> {
     }
 }
 
-/// Returns the index key of the `pg_seclabel` row that stores a type's label positions.
+/// Returns the index key of the `pg_seclabel` row that stores the sort positions of an enum type's labels.
 pub(crate) fn positions_row_key(type_oid: Oid) -> [Datum; 2] {
     [type_oid, PgEnum::CATALOG.oid].map(Datum::Oid)
 }
 
-/// Builds the `pg_seclabel` row that stores the positions of `members`, which are listed oldest first.
+/// Builds the `pg_seclabel` row that stores the sort positions of an enum type's labels. `members` lists the labels,
+/// oldest first.
 pub(crate) fn positions_to_row(type_oid: Oid, members: &[EnumValue]) -> PgSeclabel {
     let pairs = Vec::from_iter(members.iter().map(|member| format!("{}={}", member.oid, member.sort_order)));
     let (provider, label) = ("redoubt".into(), pairs.join(" ").into());
     PgSeclabel { objoid: type_oid, classoid: PgEnum::CATALOG.oid, objsubid: 0, provider, label }
 }
 
-/// Parses an enum's label positions from the rows found under [`positions_row_key`]. The result is empty if the type
-/// was never renumbered.
+/// Parses the sort positions of an enum's labels from the rows found under [`positions_row_key`]. The result is empty
+/// if the type's labels were never renumbered.
 pub(crate) fn positions_from_rows(rows: &[PgSeclabel]) -> PgResult<Vec<EnumValue>> {
     let read = |pair: &str| {
         let (oid, sort) = pair.split_once('=')?;
@@ -60,9 +62,9 @@ pub(crate) fn sort_position_between(neighbours: [Option<f32>; 2]) -> Option<f32>
     (!neighbours.contains(&Some(number))).then_some(number)
 }
 
-/// Returns candidate (sort position, OID) pairs for a new enum label between two labels that have no free position
-/// between them, best first. Labels tend to be added in series: `ascends` means that the next label is expected to sort
-/// after the new one.
+/// Returns candidate (sort position, OID) pairs, best first, for a new enum label that goes between `low` and `high`
+/// when no sort position is free between them. Labels tend to be added in series, so room is left for the next one:
+/// `ascends` means that it is expected to sort after the new label.
 pub(crate) fn candidate_values_between(
     low: EnumValue,
     high: EnumValue,

@@ -49,8 +49,8 @@ pub enum FunctionEffect {
     ReadsSettings,
     /// The call neither affects nor is affected by anything else that the statement does.
     Independent,
-    /// The call returns the next value of a series, as `nextval` does. The only requirement is that such calls are
-    /// evaluated in order.
+    /// The call returns the next value of a series, as `nextval` does. This only requires that such calls be evaluated
+    /// in order.
     GeneratesNextValue,
     /// The call runs user code or a query, which may do anything.
     RunsQueries,
@@ -65,7 +65,7 @@ pub enum FailureMode {
     NumericOverflow,
     /// The call fails only if the second argument, a LIKE pattern, ends with its escape character.
     TrailingEscape,
-    /// The call can fail, mainly when the last argument, a divisor, is zero.
+    /// The call can fail. The main cause is that its last argument, a divisor, is zero.
     DivisionByZero,
     /// The call may fail; the conditions are unknown.
     MayFail,
@@ -134,8 +134,8 @@ const SYMBOLS_BY_EFFECT: [(FunctionEffect, &str); 4] = [
     ),
 ];
 
-/// The symbols of the built-in functions that have each known failure mode. Leakproof functions never fail and need no
-/// entry. A `*` in a symbol expands to the name of each of the six comparison operators.
+/// For each known failure mode, the C symbols of the built-in functions that have it. Leakproof functions never fail
+/// and need no entry. A `*` in a symbol expands to the name of each of the six comparison operators.
 const SYMBOLS_BY_FAILURE_MODE: [(FailureMode, &str); 4] = [
     (
         FailureMode::Never,

@@ -79,8 +79,8 @@ pub const INDEX_METHODS: &[IndexMethod] = &[
 pub const GIN: Oid = 2742;
 /// `pg_am.oid` of BRIN.
 pub const BRIN: Oid = 3580;
-/// `pg_am.oid` of HNSW when the extension `vector` is installed. It lies above the pinned OIDs and below those
-/// allocated to user objects.
+/// `pg_am.oid` of HNSW when the extension `vector` is installed. It lies above the OIDs of pinned system objects and
+/// below those allocated to user objects.
 pub const HNSW: Oid = 16001;
 /// `pg_am.oid` of IVFFlat when the extension `vector` is installed.
 pub const IVFFLAT: Oid = 16002;

@@ -86,7 +86,7 @@ fn fill_function_body(row: &mut [Datum]) {
     }
 }
 
-/// Fills in Redoubt's own query for a system view's rule.
+/// Fills in the query of a system view's `pg_rewrite` row, using Redoubt's own definition of the view.
 fn fill_view_query(row: &mut [Datum]) -> PgResult<()> {
     const EV_CLASS: usize = 2;
     const EV_ACTION: usize = 7;

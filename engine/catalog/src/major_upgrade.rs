@@ -27,7 +27,7 @@ use redoubt_functions::Datum;
 use redoubt_txn::Txn;
 use redoubt_version::{Behavior, PostgresVersion};
 
-/// An upgrade in progress: the differences between two versions, and the steps that apply them.
+/// A major version upgrade in progress: the differences between two PostgreSQL versions, and the steps that apply them.
 pub struct MajorUpgrade {
     old_version: PostgresVersion,
     new_version: PostgresVersion,
@@ -97,8 +97,8 @@ impl MajorUpgrade {
         Ok(blockers)
     }
 
-    /// Ends the upgrade by setting the process's PostgreSQL version to the volume's. Call this after the transaction
-    /// has committed or aborted.
+    /// Ends the upgrade by setting the PostgreSQL version that this process uses to the version stored in the volume.
+    /// Call this after the transaction has committed or aborted.
     ///
     /// # Errors
     /// Fails if a page cannot be written.
@@ -107,13 +107,13 @@ impl MajorUpgrade {
         engine.space().set_register(ControlRegister::BootstrapChecksum, crate::initial_data::checksum())
     }
 
-    /// Whether `behavior` is on in the new version but not in the old one.
+    /// Whether `behavior` is enabled in the new PostgreSQL version but not in the old one.
     pub fn introduces_behavior(&self, behavior: Behavior) -> bool {
         self.old_version.major() < behavior.since() && behavior.since() <= self.new_version.major()
     }
 }
 
-/// Runs `work` with the process's current version temporarily set to `version`.
+/// Runs `work` with the process-wide PostgreSQL major version temporarily set to `version`.
 fn with_version<T>(version: PostgresVersion, work: impl FnOnce() -> T) -> T {
     let current = PostgresVersion::current();
     version.make_current();

@@ -1,7 +1,8 @@
 //! Allocates OIDs, which also serve as relfilenodes.
 //!
 //! The counter has 64 bits, and an OID is its lower half. After that half wraps around, OIDs in use are skipped, as in
-//! PostgreSQL's `GetNewOidWithIndex`. The catalogs are probed once per reserved range and database, not once per OID.
+//! PostgreSQL's `GetNewOidWithIndex`. OIDs are reserved in ranges, and each database's catalogs are probed once per
+//! range, not once per OID.
 
 use crate::index_key::index_prefix;
 use crate::page_index::open_index;
@@ -90,8 +91,8 @@ impl ReservedOids {
     }
 }
 
-/// Returns the OIDs in the range that are in use. Every index entry counts, since its row may be uncommitted or visible
-/// to an old snapshot.
+/// Returns the OIDs in the range that are in use. An OID counts as used if any index entry has it, since the entry's
+/// row may be uncommitted, or still visible to an old snapshot.
 fn find_oids_in_use(store: &PageStore<'_>, oids: &Range<Oid>) -> PgResult<BTreeSet<Oid>> {
     let nodes = store.engine().space().relation_keys().into_iter().map(|key| key.node.0);
     // Numbers on the sequence list count as in use: the next writer modifies the first row of any relation with such a

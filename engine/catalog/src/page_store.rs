@@ -39,7 +39,7 @@ pub struct PageStore<'a> {
 struct SnapshotRefresh {
     /// The value of [`Txn::relation_lock_count`] at the last check for catalog changes.
     seen_lock_count: Cell<u32>,
-    /// The newer snapshot that replaces the initial one, if any.
+    /// The newer snapshot that has replaced the store's initial one after a lock was acquired, if any.
     newer_snapshot: RefCell<Option<Snapshot>>,
 }
 
@@ -193,7 +193,7 @@ impl<'a> PageStore<'a> {
         .filter(|table| *table != 0))
     }
 
-    /// If `object` is a partition of `table`, returns the table's default partition, whose bound widens when the object
+    /// If `object` is a partition of `table`, returns the table's default partition, whose bound widens when `object`
     /// is dropped.
     fn sibling_default_partition(&self, object: ObjectAddress, table: Oid) -> PgResult<Option<Oid>> {
         let view = self.view();
@@ -243,8 +243,8 @@ impl<'a> PageStore<'a> {
         }
     }
 
-    /// Allocates a database's OID, together with the range of relation storage numbers for its system relations, which
-    /// starts at that OID.
+    /// Allocates a database's OID, together with a range of relation storage numbers for its system relations. The
+    /// range starts at that OID.
     pub(crate) fn allocate_database_oid(&self) -> PgResult<Oid> {
         self.catalog.oid_allocator().allocate(self, STORAGE_NUMBERS_PER_DATABASE)
     }

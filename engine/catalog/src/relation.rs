@@ -35,7 +35,7 @@ pub struct Relation {
     pub node: RelNode,
     /// The `relpersistence`: `p` permanent, `u` unlogged or `t` temporary.
     pub persistence: char,
-    /// The tuple descriptor, including dropped columns. Column n has attribute number n + 1.
+    /// The tuple descriptor, including dropped columns. The column at index n has attribute number n + 1.
     pub desc: TupleDesc,
     /// The `pg_attribute` row of each column, in the same order as `desc`.
     pub attributes: Vec<PgAttribute>,
@@ -97,8 +97,8 @@ impl PgClass {
     }
 }
 
-/// Whether relations of this `relkind` have storage of their own. TOAST indexes are an exception, which this does not
-/// detect.
+/// Whether relations of this `relkind` have storage of their own. TOAST indexes have none, but this function returns
+/// true for them because it sees only the `relkind`.
 pub fn has_storage(kind: char) -> bool {
     matches!(kind, 'r' | 'i' | 'S' | 'm')
 }

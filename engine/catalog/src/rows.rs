@@ -46,7 +46,7 @@ pub struct CatalogColumns {
 }
 
 impl CatalogColumns {
-    /// Returns this catalog with only the columns of the cluster's version, in that version's order.
+    /// Returns this catalog with only the columns of the cluster's PostgreSQL version, in that version's order.
     pub(crate) fn in_current_version(&self) -> Self {
         Self { columns: &layout::Layout::of(self).columns, ..*self }
     }

@@ -27,8 +27,8 @@ pub(crate) const STORAGE_NUMBERS_PER_DATABASE: u32 = 512;
 /// The storage numbers (`RelNode`s) reserved for the system relations of `template0` and `postgres`. They lie in a gap
 /// between the OIDs of system relations.
 const BOOTSTRAP_STORAGE_NUMBERS: Range<u32> = 8192..8192 + 2 * STORAGE_NUMBERS_PER_DATABASE;
-/// The shared relations that later PostgreSQL versions added. They take no position in a database's range of storage
-/// numbers, so an upgrade does not renumber other relations.
+/// The shared relations that later PostgreSQL versions added. They are not given a position in a database's range of
+/// storage numbers, so that an upgrade does not renumber other relations.
 const LATER_SHARED_RELATIONS: [Oid; 2] = [index_oids::AUTH_MEMBERS_GRANTOR, index_oids::AUTH_MEMBERS_OID];
 
 /// The sorted OIDs of the system catalogs, their indexes and the prepopulated `information_schema` tables. A relation's
@@ -77,8 +77,8 @@ pub(crate) fn rel_node_for_class(class: &PgClass, database: Oid) -> RelNode {
     }
 }
 
-/// Whether a relation still uses the storage that bootstrap created. A prepopulated `information_schema` table gets new
-/// storage when it is truncated or rewritten.
+/// Whether a relation still uses the storage that bootstrap created. This is false for a prepopulated
+/// `information_schema` table that got new storage by being truncated or rewritten.
 pub(crate) fn has_bootstrap_storage(class: &PgClass) -> bool {
     is_system_filenode(filenode(class))
 }
@@ -91,7 +91,7 @@ fn is_system_filenode(number: u32) -> bool {
     number < FIRST_ORDINARY_NODE && SYSTEM_RELATIONS.binary_search(&number).is_ok()
 }
 
-/// Returns the OIDs of the system relations that each database has its own copy of.
+/// Returns the OIDs of the system relations that are not shared. Each database has its own copy of them.
 pub(crate) fn unshared_system_relations() -> impl Iterator<Item = Oid> {
     let unshared = system_catalogs().iter().filter(|catalog| !catalog.shared);
     unshared

@@ -40,7 +40,7 @@ pub trait WriteStore: Store {
         None
     }
 
-    /// Returns the state in which an extension's script records the objects it creates.
+    /// Returns the state in which a running extension script records the objects that it creates.
     fn extension_script(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>> {
         None
     }
@@ -91,8 +91,8 @@ pub trait WriteStore: Store {
     /// Fails if a catalog page cannot be read or written.
     fn allocate_oid(&self) -> PgResult<Oid>;
 
-    /// Like [`WriteStore::allocate_oid`], for a database. Also reserves the following OIDs, as storage numbers for its
-    /// system relations.
+    /// Like [`WriteStore::allocate_oid`], for a database. Also reserves a range of OIDs after the returned one, to
+    /// serve as the `RelNode` numbers of the database's system relations.
     ///
     /// # Errors
     /// Same as [`WriteStore::allocate_oid`].
@@ -150,12 +150,12 @@ pub trait WriteStore: Store {
     }
 }
 
-/// Selects one of the snapshots of a store that refreshes its snapshot after locks.
+/// Selects which snapshot to read with, in a catalog store that takes a new snapshot after acquiring locks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum StoreSnapshot {
     /// The snapshot that the store was created with.
     Initial,
-    /// The current snapshot, refreshed for the locks acquired so far.
+    /// The store's current snapshot, which has been refreshed after each lock acquired so far.
     Current,
 }
 

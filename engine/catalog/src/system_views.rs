@@ -6,8 +6,8 @@
 use redoubt_version::{PerVersion, PostgresVersion};
 use rustc_hash::FxHashMap;
 
-/// The SQL files, each with the version it applies from. A later version's view replaces an earlier one with the same
-/// name.
+/// The SQL files that define the system views, each with the first PostgreSQL version that it applies to. A later
+/// version's view replaces an earlier one with the same name.
 static VIEW_SQL_FILES: &[(PostgresVersion, &str)] = &[
     (PostgresVersion::V15, include_str!("../views/pg_catalog.sql")),
     (PostgresVersion::V15, include_str!("../views/information_schema.sql")),

@@ -17,8 +17,8 @@ use redoubt_functions::{Datum, Oid, compare};
 use redoubt_txn::Txn;
 use rustc_hash::FxHashSet;
 
-/// The catalogs that are compared with the initial data, with objects listed before their parts. Each entry also names
-/// the columns that are updated from the initial data in existing rows.
+/// The catalogs that are compared with the initial data, ordered so that objects come before their parts. Each entry
+/// also names the columns whose values are copied from the initial data into existing rows.
 const COMPARED_CATALOGS: &[(&str, &[&str])] = &[
     ("pg_class", &["relnatts", "reltoastrelid"]),
     ("pg_type", &[]),
@@ -45,12 +45,13 @@ const COMPARED_CATALOGS: &[(&str, &[&str])] = &[
     ("pg_ts_config_map", &[]),
 ];
 
-/// The catalogs that hold metadata about other objects. Their initial rows are added only for newly added objects. Each
-/// entry also names the columns that give the object's class and OID.
+/// The catalogs that hold metadata about other objects. Their initial rows are added only for the objects that the
+/// upgrade adds. Each entry also names the columns that give the object's class and OID.
 const OBJECT_METADATA_CATALOGS: &[(&str, [&str; 2])] =
     &[("pg_depend", ["classid", "objid"]), ("pg_init_privs", ["classoid", "objoid"])];
 
-/// Updates every database from the initial data, in transaction `txn`. Requires exclusive use of the volume.
+/// Updates the built-in objects of every database to match this binary's initial data, in transaction `txn`. Requires
+/// exclusive use of the volume.
 pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
     let (caches, snapshot) = (Catalog::new(), txn.latest_snapshot()?);
     let shared = caches.new_session(TEMPLATE1);
@@ -83,7 +84,8 @@ struct DatabaseUpgrade<'a> {
     store: PageStore<'a>,
     /// The built-in objects that this update has added, each as its catalog's OID and its own OID.
     added_objects: FxHashSet<(Oid, Oid)>,
-    /// The built-in objects that this database will not have. Objects that refer to them are not added either.
+    /// The built-in objects that this database will still lack after the update. Objects that refer to them are not
+    /// added either.
     absent_objects: FxHashSet<Oid>,
 }
 
@@ -137,8 +139,8 @@ impl DatabaseUpgrade<'_> {
         Ok(())
     }
 
-    /// Whether an initial row can be added. It cannot if it conflicts with a user's object, refers to a dropped schema
-    /// or other absent object, or is a dropped table, whose storage no longer exists.
+    /// Whether a row of the initial data can be added. It cannot if it conflicts with a user's object, refers to a
+    /// dropped schema or other absent object, or describes a dropped table, whose storage no longer exists.
     fn can_add_row(&self, catalog: &'static SystemCatalog, fact: &[Datum]) -> PgResult<bool> {
         if fact.iter().any(|value| matches!(value, Datum::Oid(oid) if self.absent_objects.contains(oid)))
             || catalog.oid == class::RELATION && PgClass::from_datums(fact)?.has_storage()
@@ -153,7 +155,7 @@ impl DatabaseUpgrade<'_> {
         Ok(true)
     }
 
-    /// Finds the existing row that has the same key as an initial row in a unique index.
+    /// Finds the existing row that has the same key in a unique index as a row of the initial data.
     fn find_existing_row(
         &self,
         index: &'static SystemIndex,

@@ -11,9 +11,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{Xid, XidState};
 use redoubt_version::PostgresVersion;
 
-/// A flag that is set in the stored PostgreSQL major version from volume format 5 on. It makes a standby of release
-/// 0.3.0 stop, because that release does not recognize the resulting version. Such a standby ignores the catalog
-/// version, and would otherwise misread the newer indexes.
+/// A flag that is set in the stored PostgreSQL major version from volume format 5 on. Its purpose is to stop a standby
+/// that runs release 0.3.0, which does not recognize the flagged version. Such a standby ignores the catalog version,
+/// and would otherwise misread the newer indexes.
 const FORMAT_5_FLAG: u8 = 0x80;
 
 /// Returns a volume's PostgreSQL version, or `None` if it has no catalogs yet. Every instance calls this at startup,
@@ -41,7 +41,7 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
     })
 }
 
-/// Records that the volume will have version `to` once transaction `xid` commits.
+/// Records that the volume will have PostgreSQL version `to` once transaction `xid` commits.
 pub(crate) fn record_pending_upgrade(engine: &Engine, to: PostgresVersion, xid: Xid) -> PgResult<()> {
     let versions = PostgresVersion::current().major() | u32::from(FORMAT_5_FLAG) | to.major() << 8;
     engine.space().set_register(ControlRegister::PostgresVersion, xid.get() << 16 | u64::from(versions))

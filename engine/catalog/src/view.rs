@@ -72,8 +72,8 @@ impl Catalog {
         }
     }
 
-    /// On a reader, invalidates all caches because the writer changed the catalogs at or before `lsn`. Must be called
-    /// before a snapshot can be taken at `lsn`.
+    /// On a reader instance, invalidates all catalog caches because the writer changed the catalogs at or before `lsn`.
+    /// Must be called before a snapshot can be taken at `lsn`.
     pub fn invalidate(&self, lsn: Lsn) {
         self.last_invalidation_lsn.store(lsn.get(), Ordering::Release);
         self.database_caches
@@ -117,7 +117,7 @@ impl SessionCatalog {
         &self.local.journal
     }
 
-    /// Returns the state of the running extension script statement, if any.
+    /// Returns the state of the statement of an extension's script that is running, if any.
     pub fn extension_script(&self) -> &parking_lot::Mutex<Option<crate::ddl::ExtensionScript>> {
         &self.local.extension_script
     }
@@ -159,8 +159,8 @@ impl SessionCatalog {
         self.local.state.lock().new_labels.push(label);
     }
 
-    /// Whether the label was added by the current transaction. It could still be rolled back, so it must not be used
-    /// yet.
+    /// Whether the enum label was added by the current transaction. The addition could still be rolled back, so the
+    /// label must not be used yet.
     pub fn is_new_label(&self, label: Oid) -> bool {
         self.has_changes() && self.local.state.lock().new_labels.contains(&label)
     }
@@ -188,8 +188,8 @@ impl SessionCatalog {
         Some(PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared_cache.clone()))
     }
 
-    /// Marks `keys` as having a pending change, before a non-transactional, in-place change to a catalog row. It is
-    /// used like [`SessionCatalog::begin_commit`].
+    /// Marks the cache entries for `keys` as about to change, before a catalog row is overwritten in place
+    /// (non-transactionally). Use the result in the same way as that of [`SessionCatalog::begin_commit`].
     pub(crate) fn begin_overwrite(&self, keys: Vec<Key>) -> PendingInvalidations {
         PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared_cache.clone())
     }
@@ -213,11 +213,12 @@ impl SessionCatalog {
 pub struct CatalogState {
     /// The LSN of the last committed catalog change.
     pub version: Lsn,
-    /// A generation number for the changes made by the session's current transaction; 0 if there are none.
+    /// A generation number for the catalog changes made by the session's current transaction; 0 if there are none.
     local_change_generation: u64,
 }
 
-/// Transaction-local catalog state: the keys that must bypass the shared caches, and the results read for them.
+/// Transaction-local catalog state: the lookup keys that must bypass the shared caches because this transaction changed
+/// them, and the results read for those keys.
 #[derive(Debug, Default)]
 struct LocalCatalog {
     journal: parking_lot::Mutex<Option<crate::ddl::DdlJournal>>,
@@ -232,8 +233,9 @@ struct LocalCatalog {
 #[derive(Debug, Default)]
 struct LocalState {
     changed_keys: HashSet<Key, FxBuildHasher>,
-    /// The privately cached results, each with the LSN of the snapshot it was read with. Other transactions may change
-    /// the same object; for example, two can create indexes on a table concurrently.
+    /// The lookup results that are cached only for this transaction, each with the LSN of the snapshot it was read
+    /// with. The LSN is needed because other transactions may change the same object; for example, two can create
+    /// indexes on a table concurrently.
     results: HashMap<Key, (Lsn, LookupResult), FxBuildHasher>,
     /// The labels that the transaction has added to enum types.
     new_labels: Vec<Oid>,
@@ -305,7 +307,8 @@ impl<'a> CatalogView<'a> {
             || !self.session.database_cache.is_unchanged(&key, lsn)
     }
 
-    /// Returns the underlying store, bypassing the caches. Any plan being built then depends on all catalog changes.
+    /// Returns the underlying store, bypassing the caches. After this call, any plan that is being built depends on all
+    /// of the catalogs.
     pub fn store(&self) -> &'a dyn Store {
         self.depend_on_all_catalogs();
         self.store
@@ -405,7 +408,7 @@ impl<'a> CatalogView<'a> {
         self.cached_object(key, |store| crate::store::probe_one(store, index, columns))
     }
 
-    /// Looks up the OID for a by-name `key`, calling `load` on a cache miss.
+    /// Looks up the OID for `key`, which is a lookup by name, calling `load` on a cache miss.
     fn cached_oid(
         &self,
         key: KeyRef<'_>,

@@ -1,5 +1,5 @@
-//! Per-group counts and sums of a batch of integers. Several partial sums are used, because successive additions to one
-//! memory location cannot overlap in the CPU.
+//! Per-group counts and sums of a batch of integers. Each sum is split into several partial sums, because the CPU
+//! cannot run successive additions to one memory location in parallel.
 
 /// The number of partial sums per group. Consecutive rows are added to different ones.
 const PARTIAL_SUMS_PER_GROUP: usize = 4;

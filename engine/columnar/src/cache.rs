@@ -1,5 +1,5 @@
-//! The column cache: decoded columns, keyed by table, row group (a range of blocks) and column. See the README for the
-//! rules.
+//! The column cache: decoded columns, keyed by table, row group (a range of blocks) and column. The crate's README
+//! describes the caching rules.
 
 use crate::cache_file::{self, FileColumn};
 use crate::packed::PackedColumn;
@@ -94,7 +94,7 @@ impl RowGroup {
         row_group
     }
 
-    /// Assigns a version to the refreshed columns and makes it the latest.
+    /// Assigns a row group version to the refreshed columns, and makes that version the row group's latest.
     pub(crate) fn set_column_versions(&mut self, refreshed: &[ColumnId], version: Arc<RowGroupVersion>) {
         self.column_versions.extend(refreshed.iter().map(|id| (id.clone(), version.clone())));
         self.latest_version = version;
@@ -256,8 +256,8 @@ impl Cache {
     }
 
     /// Returns the cache tier (memory or file) that has free space. While the file has space, memory is chosen only if
-    /// it is less than three quarters full. Otherwise every read of a row group from the file would try again to move
-    /// it to memory.
+    /// it is less than three quarters full. Without that margin, every read of a row group from the file would make
+    /// another attempt to move it into nearly full memory.
     fn available_tier(&self, limit_bytes: usize) -> AvailableTier {
         if self.bytes >= limit_bytes {
             AvailableTier::None
@@ -275,15 +275,15 @@ impl Cache {
         table.blocks_read += blocks_read as u64;
     }
 
-    /// Removes a row group and returns the memory still in use.
+    /// Removes a row group from the cache, and returns the bytes of memory that the cache still uses.
     fn remove(&mut self, heap: &Arc<Heap>, first_block: BlockNo) -> usize {
         let removed_bytes = self.table_entry(heap).row_groups.remove(&first_block).map_or(0, |old| old.bytes);
         self.set_bytes(self.bytes - removed_bytes);
         self.bytes
     }
 
-    /// Updates the cache's size and offsets the change in the session's memory accounting, since cached data is not
-    /// charged to sessions.
+    /// Sets the cache's size. The memory allocated or freed for the change is taken out of the session's memory
+    /// accounting, since cached data is not charged to sessions.
     fn set_bytes(&mut self, bytes: usize) {
         redoubt_functions::memory::adjust_charge(
             std::mem::replace(&mut self.bytes, bytes) as i64 - bytes as i64,

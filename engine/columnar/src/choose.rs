@@ -122,7 +122,7 @@ pub fn runs_subqueries_once(plan: &Plan) -> bool {
 pub struct RescanCosts {
     /// The cost of the subqueries that use no index.
     pub seq_scan_cost: f64,
-    /// The cost of the subqueries that use an index, multiplied by [`INDEX_COST_FACTOR`].
+    /// The cost of rerunning the correlated subqueries that use an index, multiplied by [`INDEX_COST_FACTOR`].
     pub index_lookup_cost: f64,
 }
 
@@ -277,7 +277,7 @@ impl OffloadCriteria {
     }
 }
 
-/// Returns the cost of the nodes in an offloaded subtree that the row executor still runs.
+/// Returns the cost of those nodes in an offloaded subtree that the row executor still runs to supply their rows.
 fn row_executor_input_cost(plan: &Plan, node: NodeId) -> f64 {
     let PlanNode { kind, estimate, .. } = &plan.nodes[node.index()];
     let own = if is_supplied_by_row_executor(kind) {

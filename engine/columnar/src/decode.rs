@@ -95,8 +95,8 @@ impl BlockDecoder {
         Ok(true)
     }
 
-    /// Decodes the next batch of `columns`, which must be in attribute order. `known_rows` fixes the batch length when
-    /// it must match cached columns.
+    /// Decodes the next batch of `columns`, which must be in attribute order. If the batch must have the same length as
+    /// a batch of already cached columns, `known_rows` gives that length.
     pub(crate) fn next_batch(
         &mut self,
         columns: &[ColumnId],

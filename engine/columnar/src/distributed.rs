@@ -24,13 +24,13 @@ use std::sync::Arc;
 /// An instance's view of its cluster's readers (read replicas), including itself if it is one. Each reader is
 /// identified by the run ID of its process.
 pub trait ReaderDirectory: Send + Sync {
-    /// Returns the readers that are alive and not lagging far behind, always in the same order.
+    /// Returns the read replicas that are alive and not lagging far behind, always in the same order.
     fn available_readers(&self) -> Vec<u64>;
 
-    /// Whether a message has recently been received from the reader.
+    /// Whether a message has recently been received from this read replica.
     fn is_alive(&self, reader: u64) -> bool;
 
-    /// Returns a socket whose other end is passed to the reader's [`Peers::serve`], or else closed.
+    /// Returns a socket whose other end is passed to [`Peers::serve`] on the read replica, or else closed.
     ///
     /// # Errors
     /// Fails if the socket cannot be created or passed on.
@@ -40,14 +40,14 @@ pub trait ReaderDirectory: Send + Sync {
     fn wait_for_lsn(&self, lsn: Lsn);
 }
 
-/// A session's settings for distributing queries across readers.
+/// A session's settings for distributing queries across read replicas.
 #[derive(Clone)]
 pub struct DistributionOptions {
     /// This instance's connections to the readers.
     pub peers: Arc<Peers>,
     /// The maximum number of readers for one query.
     pub max_readers: usize,
-    /// The minimum size, in blocks, of a table whose scan is split among readers. Each reader that needs a smaller
-    /// table reads all of it.
+    /// The minimum size, in blocks, of a table whose scan is split among read replicas. Each replica that needs a
+    /// smaller table reads all of it.
     pub min_blocks: u32,
 }

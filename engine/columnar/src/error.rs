@@ -5,7 +5,7 @@ use datafusion_common::DataFusionError;
 use redoubt_error::{PgError, SqlState, code};
 use serde::{Deserialize, Serialize};
 
-/// The marker that precedes a [`SentError`] in the text of an error received from a reader.
+/// The marker that precedes a [`SentError`] in the text of an error received from a read replica.
 const SENT_ERROR_MARKER: &str = "redoubt error: ";
 
 /// The fields of an error that are sent between instances.
@@ -43,7 +43,7 @@ pub(crate) fn encode_for_coordinator(error: &DataFusionError) -> DataFusionError
     DataFusionError::Execution(format!("{SENT_ERROR_MARKER}{sent}"))
 }
 
-/// Converts a library error to an internal error, unless its text contains an error sent by a reader.
+/// Converts a library error to an internal error, unless its text contains an error sent by a read replica.
 fn from_library_error(library: &str, error: &dyn std::fmt::Display) -> PgError {
     let text = error.to_string();
     let sent = text
@@ -57,7 +57,7 @@ pub(crate) fn to_datafusion(error: PgError) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
-/// Converts a DataFusion error for reporting. A wrapped `PgError` is returned unchanged, including its SQLSTATE.
+/// Converts a DataFusion error to a `PgError`. A wrapped `PgError` is returned unchanged, including its SQLSTATE.
 pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
     match error {
         DataFusionError::External(inner) => match inner.downcast_ref::<PgError>() {

@@ -367,7 +367,8 @@ impl<'s> Batch<'s> {
 }
 
 impl SlotValues {
-    /// Returns the values for `rows`, which must be the rows they were written or read for.
+    /// Returns the values for `rows`, which must be the same selection of rows that the values were written or read
+    /// for.
     fn into_column(self, rows: &Selection) -> Column {
         match self {
             SlotValues::Dense(column) => column,

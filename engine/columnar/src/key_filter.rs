@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// The lower bound on the size limit of a filter's bitmap. The limit is `BITS_PER_KEY` bits per key, clamped to
-/// `MIN_BITMAP_BITS..=MAX_BITMAP_BITS`. If the range of keys is wider than the limit, keys share bits.
+/// The lower bound on the size limit of a join key filter's bitmap. The limit is `BITS_PER_KEY` bits per key, clamped
+/// to `MIN_BITMAP_BITS..=MAX_BITMAP_BITS`. If the range of keys is wider than the limit, several keys map to one bit.
 const MIN_BITMAP_BITS: u64 = 1 << 24;
 const BITS_PER_KEY: u64 = 64;
 const MAX_BITMAP_BITS: u64 = 1 << 26;

@@ -30,7 +30,8 @@ pub(crate) fn pool_limit_bytes(pool: &dyn MemoryPool) -> usize {
 /// The amount of free memory below which each operator is limited to its fair share, so that every operator still has
 /// enough memory to spill.
 const FAIR_SHARE_BYTES: usize = 56 << 20;
-/// The part of `FAIR_SHARE_BYTES` reserved for operators that cannot spill. At most a quarter of the limit is reserved.
+/// The part of `FAIR_SHARE_BYTES` reserved for operators that cannot spill. At most a quarter of the memory limit is
+/// reserved.
 const UNSPILLABLE_RESERVE_BYTES: usize = 8 << 20;
 
 /// Returns how many of the requested bytes to charge to the pool. The node that merges the per-thread sorts is charged

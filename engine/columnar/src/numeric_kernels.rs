@@ -47,7 +47,7 @@ impl<'a> Operand<'a> {
         }
     }
 
-    /// Returns the scale shared by all of the operand's values, if there is one and they fit in 64 bits.
+    /// Returns the scale shared by all of the operand's values, if there is one and the values fit in 64 bits.
     fn common_scale(self) -> Option<u32> {
         match self {
             Operand::Constant((units, scale)) => i64::try_from(units).ok().map(|_| scale),

@@ -28,7 +28,8 @@ impl OrderedInput {
         args.iter().try_for_each(|arg| encode(arg, &mut self.bytes))
     }
 
-    /// Returns the memory to charge. The data counts twice, to allow for the results built from it.
+    /// Returns the bytes to charge to the memory pool. The buffered data counts twice, to allow for the aggregate
+    /// results built from it.
     pub(crate) fn size_bytes(&self) -> usize {
         2 * self.bytes.len() + size_of_val(&*self.rows)
     }

@@ -32,8 +32,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-/// The minimum number of rows in a slice of a batch. DataFusion's nested loop is three times slower with outer batches
-/// of less than about 750 rows.
+/// The minimum number of rows in each slice when a batch is split. DataFusion's nested loop is three times slower with
+/// outer batches of less than about 750 rows.
 const MIN_SLICE_ROWS: usize = 1024;
 
 /// An operation applied to each batch. A node applies its operations in order.
@@ -281,7 +281,7 @@ fn stream_slices(batch: RecordBatch) -> impl Stream<Item = Result<RecordBatch>> 
     })
 }
 
-/// The parts of the node that a partition's stream needs to process batches.
+/// The parts of a `ProgramExec` node that a partition's stream needs to process batches.
 #[derive(Clone)]
 pub(crate) struct BatchProcessor {
     pub eval_context: Arc<EvalContext>,

@@ -1,4 +1,5 @@
-//! INTERSECT ALL and EXCEPT ALL: repeats each group as many times as its counts require.
+//! INTERSECT ALL and EXCEPT ALL: outputs each distinct row as many times as its numbers of occurrences on the two sides
+//! require.
 
 use crate::run::BATCH_ROWS;
 use arrow::array::{AsArray, RecordBatch, UInt32Array};

@@ -32,12 +32,12 @@ pub(crate) enum Repr {
     Bytea,
     Numeric,
     Enum,
-    /// Any other value, in its heap encoding including the tag.
+    /// Any other value, in the encoding that heap tuples use, including its tag.
     Encoded,
 }
 
 impl Repr {
-    /// Returns the layout for a type, or `None` if only the row executor supports the type.
+    /// Returns the Arrow layout for a type, or `None` if only the row executor supports the type.
     pub(crate) fn for_type(type_oid: Oid) -> Option<Repr> {
         Some(match type_oid {
             types::BOOL => Repr::Bool,
@@ -62,7 +62,7 @@ impl Repr {
         })
     }
 
-    /// Returns the layout for a value, or `None` for NULL, which fits every layout.
+    /// Returns the Arrow layout for a value, or `None` for NULL, which fits every layout.
     pub(crate) fn for_datum(datum: &Datum) -> Option<Repr> {
         Some(match datum {
             Datum::Null => return None,
@@ -114,7 +114,7 @@ impl Repr {
     }
 }
 
-/// Whether a type has a layout but no vectorised kernels, so that every call has to decode each row's value.
+/// Whether a type has an Arrow layout but no vectorised kernels, so that every call has to decode each row's value.
 pub(crate) fn lacks_vector_kernels(type_oid: Oid) -> bool {
     use types::*;
     let is_array = |info: &TypeInfo| {

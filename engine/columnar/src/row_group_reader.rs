@@ -39,7 +39,7 @@ pub(crate) struct RowGroupReader {
     decoder: BlockDecoder,
     /// The columns to read, in attribute order.
     requested_columns: Arc<[ColumnId]>,
-    /// The blocks of the row groups that the reader has not started to read.
+    /// The blocks of the remaining row groups, which the reader has not yet started to read.
     remaining_blocks: Range<BlockNo>,
     cache_bytes: usize,
     /// Whether rows must be returned in table order.
@@ -52,7 +52,8 @@ pub(crate) struct RowGroupReader {
     /// The filter that storage nodes apply to row groups that bypass the cache, and the session's backend. The backend
     /// is needed to check for interrupts while the filter is rejecting every row.
     pub pushdown: Option<(Pushdown, Arc<Backend>)>,
-    /// The rest of the current row group, to be read after the blocks that the decoder is working on.
+    /// The sources of the current row group's remaining rows, to be read after the blocks that the decoder is working
+    /// on.
     pending_sources: VecDeque<RowSource>,
     cache_fill: Option<CacheFill>,
 }
@@ -277,7 +278,8 @@ impl RowGroupReader {
     }
 }
 
-/// Returns the cached batches of a version that contain rows of the chosen blocks, with only those rows selected.
+/// Returns a row group version's cached batches that contain rows of the blocks that `is_chosen` accepts, with only
+/// those rows selected.
 fn cached_batches(
     row_group: &RowGroup,
     version: &RowGroupVersion,

@@ -3,7 +3,8 @@
 use redoubt_buffer::Lsn;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Packing one column of a row group takes about as long as decoding this many blocks.
+/// The cost of packing (compressing) one column of a row group, as the number of blocks that could be decoded in the
+/// same time.
 const COLUMN_PACK_COST_IN_BLOCKS: usize = 8;
 
 /// A scan's snapshot LSN and the last change to each block of a row group, which together determine which cached blocks
@@ -43,8 +44,8 @@ impl CachedBlock {
 }
 
 impl ScanView {
-    /// Describes a block that has just been decoded, given the result of [`redoubt_access::HeapScan::seek_to_block`]
-    /// for it.
+    /// Returns the cache's record of a block that has just been decoded, given the result of
+    /// [`redoubt_access::HeapScan::seek_to_block`] for it.
     pub(crate) fn describe_decoded_block(&self, at: usize, (rows, is_settled): (usize, bool)) -> CachedBlock {
         CachedBlock {
             rows,
@@ -73,15 +74,16 @@ impl RowGroupVersion {
             .any(|(block, now)| block.decoded_change_lsn == Some(*now))
     }
 
-    /// Returns the number of blocks that are not valid for the scan.
+    /// Returns the number of cached blocks that the scan cannot use, because they have changed.
     pub(crate) fn count_changed_blocks(&self, view: &ScanView) -> usize {
         let both = self.blocks.iter().zip(&view.block_change_lsns);
         let same = both.filter(|(block, now)| block.is_valid_for_scan(**now, view.snapshot_lsn)).count();
         self.blocks.len().max(view.block_change_lsns.len()) - same
     }
 
-    /// Whether a scan should read the changed blocks from heap pages instead of refreshing the cached columns. Counts
-    /// those reads, and returns true until they have cost about as much as a refresh.
+    /// Whether a scan should read the changed blocks from heap pages instead of refreshing the cached columns. Each
+    /// call adds to a count of blocks read that way, and the result is true until they have cost about as much as a
+    /// refresh.
     pub(crate) fn should_defer_refresh(&self, changed: usize, columns: usize) -> bool {
         self.changed_blocks_read.fetch_add(changed, Ordering::Relaxed)
             < COLUMN_PACK_COST_IN_BLOCKS * columns.max(1)

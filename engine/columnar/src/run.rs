@@ -65,7 +65,7 @@ pub struct DataFusionExecutor {
     pub spill_space: WorkLimits,
     /// Whether falling back to the row executor is forbidden. If so, running out of memory fails the statement.
     pub is_forced: bool,
-    /// The settings for distributed queries, if the cluster has readers.
+    /// The settings for distributed queries, if the cluster has read replicas.
     pub distribution: Option<DistributionOptions>,
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
     })
 }
 
-/// Creates the memory pool and temporary files for a subtree, or for a reader's task.
+/// Creates the memory pool and temporary files for an offloaded subtree, or for a task on a read replica.
 pub(crate) fn new_runtime_env(memory_bytes: usize, work: WorkLimits) -> PgResult<Arc<RuntimeEnv>> {
     let disk = DiskManagerBuilder::default()
         .with_mode(DiskManagerMode::Custom(Arc::new(SpillFileFactory::new(work))));
@@ -244,8 +244,8 @@ impl DataFusionExecutor {
     }
 }
 
-/// Whether an error depends on the rows processed: their values, names that they look up in the session, or the memory
-/// that they need. Any other error always ends the statement.
+/// Whether an error depends on the rows processed: on their values, on names in them that are looked up in the session,
+/// or on the memory that they need. Any other error always ends the statement.
 fn is_data_dependent(error: &PgError) -> bool {
     matches!(
         error.class(),
@@ -297,8 +297,8 @@ impl Offload for DataFusionExecutor {
     }
 }
 
-/// Starts a plan and runs it to completion. It is started here because nodes spawn their tasks on the runtime that
-/// starts them.
+/// Starts a DataFusion plan and runs it to completion. The plan must be started inside this future, because its nodes
+/// spawn their tasks on the async runtime that starts them.
 async fn execute_plan(
     prepared: impl Future<Output = Result<(Arc<dyn ExecutionPlan>, Arc<TaskContext>), DataFusionError>>,
     sender: mpsc::Sender<Result<RecordBatch, DataFusionError>>,
@@ -327,7 +327,7 @@ struct RunningSubtree {
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
     subquery_stats: Vec<(NodeId, NodeStats)>,
     pushdowns: HashMap<NodeId, Pushdown>,
-    /// The readers that run the subtree, if it is distributed.
+    /// The read replicas that run the subtree, if it is distributed.
     reader_set: Option<ReaderSet>,
     backend: Arc<Backend>,
     interrupts: Arc<tasks::SubtreeInterrupts>,
@@ -355,13 +355,14 @@ impl Drop for RunningSubtree {
     }
 }
 
-/// Returns the error for a distributed query that failed because of its readers.
+/// Returns the error for a distributed query that failed because of the read replicas that ran it.
 fn reader_failure_error(cause: &str) -> PgError {
     PgError::new(code::T_R_SERIALIZATION_FAILURE, "could not finish the query on the readers").detail(cause)
 }
 
 impl RunningSubtree {
-    /// Waits for the first row of a distributed subtree. Returns the error if the readers fail before producing it.
+    /// Waits for the first row of a distributed subtree. Returns the error if the read replicas fail before producing
+    /// it.
     fn check_readers_until_first_row(&mut self) -> Option<PgError> {
         self.reader_set.as_ref()?;
         self.pending_error = self.ensure_row_available().err();

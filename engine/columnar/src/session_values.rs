@@ -1,6 +1,7 @@
 //! Values that only the session can provide: the results of calls like `current_setting('a.b')`, and enum labels.
 //!
-//! They are fetched before the subtree starts. An error for a value is raised only if a row uses that value.
+//! They are fetched before the offloaded subtree starts. If fetching a value fails, the error is raised only when a row
+//! uses that value.
 
 use crate::evaluate::EvalContext;
 use hashbrown::HashMap;

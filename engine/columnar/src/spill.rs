@@ -1,6 +1,6 @@
 //! Backs DataFusion's spill files with the row executor's temporary files, which are unlinked, count against
-//! `temp_file_limit`, and are encrypted if the cluster is. All spill files of a subtree are block lists within one
-//! temporary file, so any number can be open.
+//! `temp_file_limit`, and are encrypted if the cluster is. Each spill file of an offloaded subtree is a list of blocks
+//! within one shared temporary file, so any number can be open.
 
 use crate::error::to_datafusion;
 use bytes::Bytes;
@@ -19,7 +19,8 @@ const BLOCK_BYTES: usize = 32 << 10;
 /// Creates the spill files of a subtree.
 pub(crate) struct SpillFileFactory(Arc<SpillBlockStore>);
 
-/// The temporary file that stores the blocks of all spill files. Its size is their peak combined size.
+/// The temporary file that stores the blocks of all spill files. It grows to the largest combined size that they have
+/// at any one time.
 struct SpillBlockStore {
     spill_space: WorkLimits,
     /// The file and its number of blocks. It is created when the first block is allocated.

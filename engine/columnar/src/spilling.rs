@@ -44,15 +44,15 @@ type ExecPlanRef = Arc<dyn ExecutionPlan>;
 const MAX_BUFFER_BYTES: usize = 2 << 20;
 
 pub(crate) struct SpillingExec {
-    /// The node that describes the operation. It is never run, but is exposed as a child so that it is rewritten and
-    /// serialised like any other.
+    /// The DataFusion node that describes the join, aggregation or sort. It is never run, but is exposed as a child so
+    /// that it is rewritten and serialised like any other node.
     node: ExecPlanRef,
     shared_join_build: join::SharedBuild,
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl SpillingExec {
-    /// Wraps a hash join, a sort without a limit, or a final aggregation.
+    /// Wraps a hash join, a sort without a limit, or a final aggregation in a node that can spill to disk.
     pub(crate) fn wrap(node: ExecPlanRef) -> ExecPlanRef {
         Arc::new(SpillingExec {
             node,
@@ -79,7 +79,8 @@ impl OperatorContext {
         pool_limit_bytes(&**self.context.memory_pool())
     }
 
-    /// Tries to reserve memory for groups or for rows to sort. A small request is granted even if memory is exhausted.
+    /// Tries to reserve memory for aggregation groups or for rows to sort. A small request is granted even if memory is
+    /// exhausted.
     fn try_reserve(&self, memory: &MemoryReservation, bytes: usize) -> bool {
         if bytes <= self.limit_bytes() / 16 / self.partition_count() {
             memory.resize(bytes);
@@ -87,7 +88,7 @@ impl OperatorContext {
         memory.try_resize(bytes).is_ok()
     }
 
-    /// Returns the size up to which a hash table may always stay in memory.
+    /// Returns the size in bytes up to which a hash table stays in memory even if memory is short.
     fn small_hash_table_limit(&self) -> usize {
         self.limit_bytes() / 32
     }
@@ -109,8 +110,8 @@ impl OperatorContext {
         MetricBuilder::new(&self.metrics).elapsed_compute(0)
     }
 
-    /// Starts all partitions of a DataFusion node whose inputs come from [`stream_source`]. Its memory must already be
-    /// reserved.
+    /// Starts all partitions of a DataFusion node whose inputs come from [`stream_source`]. The memory that the node
+    /// needs must already be reserved.
     fn execute_in_datafusion(&self, node: &dyn ExecutionPlan) -> Result<Vec<BatchStream>> {
         let memory_pool = Arc::new(UnboundedMemoryPool::default());
         let env = Arc::new(RuntimeEnv { memory_pool, ..(*self.context.runtime_env()).clone() });

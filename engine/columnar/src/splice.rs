@@ -13,8 +13,8 @@ use redoubt_buffer::BlockNo;
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
 
-/// Refreshes the requested columns, which must be cached, to match the scan's view. Returns the new row group and the
-/// number of blocks that did not have to be read, or `None` if the new rows are too large.
+/// Refreshes the requested columns, which must be cached, to match what the scan's snapshot sees. Returns the new row
+/// group and the number of blocks that did not have to be read, or `None` if the new rows are too large to cache.
 pub(crate) fn splice_changed_blocks(
     cached: &RowGroup,
     requested: &[ColumnId],
@@ -59,7 +59,8 @@ pub(crate) fn row_mismatch_error() -> PgError {
     PgError::internal("the column cache has other rows than the table")
 }
 
-/// Decodes all remaining rows and returns the batches of each column, or `None` if they are too large to cache.
+/// Decodes all remaining rows and returns the batches of each column, or `None` if the decoded data is too large to
+/// cache.
 fn decode_all(decoder: &mut BlockDecoder, columns: &[ColumnId]) -> PgResult<Option<Vec<Vec<ArrayRef>>>> {
     let (mut all, mut bytes) = (vec![Vec::new(); columns.len()], 0);
     while bytes <= MAX_ROW_GROUP_BYTES {

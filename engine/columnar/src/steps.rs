@@ -56,7 +56,7 @@ pub(crate) fn collect_read_slots(metadata: &ProgramMetadata, program: &Program, 
 }
 
 /// Whether a step is `<`, `<=`, `>` or `>=`. If such a comparison with a constant gives the same result for two values,
-/// it does so for all values between them.
+/// it gives that result for all values between them.
 pub(crate) fn is_inequality(metadata: &ProgramMetadata, step: &Step) -> bool {
     let comparison = match *step {
         Step::Fast { op: FastOp::Int(how) | FastOp::Date(how) | FastOp::Timestamp(how), .. } => Some(how),
@@ -261,8 +261,8 @@ fn result_layout(type_oid: Oid) -> PgResult<Repr> {
     Repr::for_type(type_oid).ok_or_else(|| unsupported_step_error("a result of this type"))
 }
 
-/// Returns the error for a step that cannot be computed here, although translation accepted it. Failing is better than
-/// returning a wrong result.
+/// Returns the error for a program step that cannot be computed over Arrow batches, although translation accepted it.
+/// Failing is better than returning a wrong result.
 fn unsupported_step_error(what: &str) -> PgError {
     PgError::unsupported(format!("{what} in DataFusion"))
 }

@@ -1,7 +1,7 @@
 //! Uncorrelated subqueries in expressions, whose result is a value or the rows that ANY and ALL compare with.
 //!
-//! They run before the subtree. The row executor might never evaluate a subquery, so its error is raised only if a row
-//! reaches it.
+//! They run before the offloaded subtree starts. The row executor might never have evaluated a subquery, so an error
+//! from one is raised only if a row needs its result.
 
 mod quantified;
 mod set;

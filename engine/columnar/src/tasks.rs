@@ -1,5 +1,5 @@
-//! Ties a subtree's tasks to its statement: their memory is charged to the session, and the functions that they call
-//! see its interrupts.
+//! Ties an offloaded subtree's tasks to its statement: their memory is charged to the session, and the functions that
+//! they call see the session's interrupts.
 
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use futures_util::future::BoxFuture;
@@ -26,8 +26,8 @@ pub(crate) fn prepare_thread() {
 /// The conditions that stop an offloaded subtree's tasks: an interrupt of the session, or the end of the subtree's
 /// execution.
 ///
-/// Checking for interrupts alone would not be enough, because the session clears an interrupt when it reports it, and a
-/// task that never yields cannot be aborted.
+/// Checking for interrupts alone would not be enough. The session clears an interrupt when it reports it, so a task may
+/// miss it, and a task that never yields cannot be aborted from outside.
 pub(crate) struct SubtreeInterrupts {
     backend: Arc<Backend>,
     is_stopped: AtomicBool,

@@ -32,7 +32,7 @@ use std::sync::Arc;
 /// The OIDs of aggregates that do not depend on input order: `count`, and `sum` and `avg` of exact numbers.
 pub(crate) const ORDER_INSENSITIVE_OIDS: [Oid; 9] = [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
 
-/// Returns the keys by which a call's input is sorted before aggregation. Their columns follow those of the arguments.
+/// Returns the keys by which an aggregate call's input is sorted. The key columns come after the argument columns.
 pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
     match &call.expr {
         Expr::Aggregate(aggregate) if ORDER_INSENSITIVE_OIDS.contains(&aggregate.proc_oid) => &[],
@@ -51,7 +51,7 @@ struct GroupState {
     state: AggState,
     /// Whether no row has been aggregated yet and there is no initial value, like PostgreSQL's `noTransValue`.
     no_trans_value: bool,
-    /// For DISTINCT, the keys of the arguments aggregated so far.
+    /// For DISTINCT, the encoded forms of the arguments aggregated so far.
     seen_distinct_keys: HashSet<Box<[u8]>>,
 }
 

@@ -80,7 +80,7 @@ pub(crate) struct Translator<'a> {
     /// be translated.
     open_source: Option<OpenScanSourceFn<'a>>,
     partitions: usize,
-    /// The readers that the plan may be distributed across.
+    /// The read replicas that the plan may be distributed across.
     pub reader_set: Option<&'a ReaderSet>,
     /// Whether rows must be produced in the row executor's order.
     preserves_order: bool,
@@ -271,7 +271,7 @@ impl<'a> Translator<'a> {
         Ok(between)
     }
 
-    /// Returns the slots that a node's parents need, with their layouts.
+    /// Returns the slots that a node's parents need, with their Arrow layouts.
     fn live_columns(&self, node: &PlanNode) -> Vec<(Slot, Repr)> {
         node.live_slots.iter().map(|slot| (*slot, self.layout_or_encoded(*slot))).collect()
     }

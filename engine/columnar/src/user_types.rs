@@ -1,8 +1,8 @@
-//! Layouts of user-defined types. Domains are stored as their base types, and enums as integers that sort in the enum's
-//! order.
+//! Arrow layouts of user-defined types. Domains are stored as their base types, and enums as integers that sort in the
+//! enum's order.
 //!
-//! There is no catalog access here, so these types must not be passed to functions that look them up, such as
-//! `to_json`.
+//! An offloaded subtree has no catalog access, so these types must not be passed to functions that look them up, such
+//! as `to_json`.
 
 use redoubt_error::PgResult;
 use redoubt_functions::{EnumValue, Env, Oid, types};
@@ -37,7 +37,7 @@ pub(crate) fn base_types(type_oids: impl Iterator<Item = Oid>, env: &dyn Env) ->
     Ok(bases)
 }
 
-/// Returns the type whose layout a type uses: a domain's base type, or `anyenum` for an enum.
+/// Returns the type that determines a type's Arrow layout: a domain's base type, or `anyenum` for an enum.
 pub(crate) fn base_type(bases: &BaseTypes, type_oid: Oid) -> Oid {
     let type_oid = strip_domains(bases, type_oid);
     bases.get(&type_oid).copied().unwrap_or(type_oid)

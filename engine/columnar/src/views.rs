@@ -4,7 +4,8 @@
 use arrow::array::{Array, ArrayRef, AsArray};
 use std::sync::Arc;
 
-/// Arrays with more buffers than this are compacted, because each output batch of a join copies the buffer list.
+/// A view array with more data buffers than this is compacted, because each output batch of a join copies the list of
+/// buffers.
 const MAX_BUFFERS: usize = 8;
 
 /// Copies the values of a view array into a new buffer that only it uses.

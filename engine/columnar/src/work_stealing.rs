@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The range of row groups that each partition has not yet started. Initialised when the first partition starts.
+/// The range of row groups that each scan partition has not yet started to read. Initialised when the first partition
+/// starts.
 #[derive(Clone, Default)]
 pub(crate) struct ScanRanges {
     remaining: Arc<Mutex<Vec<Range<u32>>>>,

@@ -43,9 +43,9 @@ pub struct TableToCheck {
 
 /// One item of a table to check, such as its pages, an index or a constraint.
 pub struct CheckTarget {
-    /// The kind of item, for display: `index`, `foreign key`.
+    /// The kind of item being checked, for display, such as `index` or `foreign key`.
     pub kind: &'static str,
-    /// The quoted name; empty if a table has only one item of this kind.
+    /// The checked item's quoted name; empty if a table has only one item of this kind.
     pub name: String,
     check_kind: CheckKind,
 }
@@ -61,7 +61,7 @@ enum CheckKind {
     Skip(&'static str),
 }
 
-/// A problem or caveat to report about a checked item.
+/// A problem or caveat to report about a checked item, such as an index or a constraint.
 pub enum Finding {
     /// The item is inconsistent with the table's rows.
     Damaged {
@@ -74,7 +74,7 @@ pub enum Finding {
     Unchecked(String),
     /// The item was skipped because it makes no guarantee that could be checked. The value is the reason.
     Skipped(&'static str),
-    /// The item was checked, but queries do not use it, for the given reason.
+    /// The checked item, such as an index, is not used by queries. The value is the reason.
     Unused(&'static str),
 }
 
@@ -111,7 +111,8 @@ pub fn list_tables(tx: Transaction<'_>, names: &[String]) -> PgResult<Vec<TableT
     Ok(tables)
 }
 
-/// Returns the items to check for `table`. `chosen` is the result of [`list_tables`].
+/// Returns the items to check for `table`, such as its pages, indexes and constraints. `chosen` is the result of
+/// [`list_tables`].
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
@@ -155,10 +156,11 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) ->
     Ok(all)
 }
 
-/// Checks one item. The transaction must not have done anything else. `progress` is called with the fraction completed.
+/// Checks one item of a table, such as an index or a constraint. Must be the first work done in the transaction.
+/// `progress` is called with the fraction completed.
 ///
 /// # Errors
-/// Returns the error that stopped the check. Anything found before it is in `findings`.
+/// Returns the error that stopped the check. Anything found before the error is in `findings`.
 pub fn check_target(
     tx: Transaction<'_>,
     (table, subject): (Oid, &CheckTarget),

@@ -178,7 +178,7 @@ impl<'a> DblinkCall<'a> {
         self.with_link(|link| Ok(Datum::Int4(poll_is_busy(link)?.into())))
     }
 
-    /// Waits for the result of the next statement of the query sent earlier.
+    /// Waits for the next statement's result, after a query was sent with `dblink_send_query`.
     pub fn get_result(&self) -> PgResult<DblinkResult> {
         self.with_link(|link| {
             let outcome =
@@ -315,8 +315,8 @@ impl DblinkResult {
     }
 }
 
-/// Returns whether the connection is busy. A lost connection does not count as busy, so that reading its result reports
-/// the error.
+/// Returns whether the connection is busy. A lost connection does not count as busy, so that the caller goes on to read
+/// the result and gets the error.
 fn poll_is_busy(link: &mut DblinkConnection) -> PgResult<bool> {
     link.remote
         .poll_is_busy()

@@ -1,5 +1,5 @@
-//! Utility statements, which are executed directly rather than planned: DDL, VACUUM and ANALYZE, COPY and LOCK. Each is
-//! a function whose arguments are what it needs; see README.md.
+//! Utility statements, which are executed directly rather than planned: DDL, VACUUM and ANALYZE, COPY and LOCK. Each
+//! statement is implemented by a function that gets everything it needs as arguments; see README.md.
 
 pub mod aws_s3;
 pub mod check;

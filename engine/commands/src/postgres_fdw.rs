@@ -77,8 +77,8 @@ pub fn fetch_rows(
     table.query(&format!("CLOSE c{number}"), None).map(|_| ForeignScanProgress::Done)
 }
 
-/// Inserts, updates or deletes one remote row. Returns the row as stored on the other server if that is needed, or
-/// `None` if no row changed.
+/// Inserts, updates or deletes one remote row. Returns `None` if no row changed. Otherwise returns the row as the
+/// remote server stored it, if the statement needs that row.
 pub fn modify_row(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
     let table = OpenForeignTable::open(scope, change.relid, change.user)?;
     scope.catalog().check_foreign_table_writable(&table.relation, change.operation.error_verb())?;

@@ -27,7 +27,7 @@ use transport::{Address, Stream};
 /// How long cleanup after an error may take before the connection is abandoned.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
-/// Settings that make the other server format values so that they parse the same under any local settings.
+/// SET commands that make the remote server format values in a way that parses identically under any local settings.
 const SESSION_SETUP_SQL: &str = "SET search_path = pg_catalog; SET timezone = 'UTC'; SET datestyle = ISO; \
                       SET intervalstyle = postgres; SET extra_float_digits = 3";
 
@@ -101,7 +101,7 @@ impl RemoteConnection {
         info
     }
 
-    /// Connects from outside a session. `info` must specify the user.
+    /// Connects on behalf of a caller that has no local session. `info` must specify the user.
     pub fn open(info: &ConnectionInfo, parameters: &[(&str, &str)]) -> PgResult<RemoteConnection> {
         RemoteConnection::connect_and_log_in(info, parameters, Some(SESSION_SETUP_SQL))
     }

@@ -36,8 +36,8 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Whether this verifier matches the password. It tries with and without SASLprep, because releases before 0.3.0
-    /// did not apply it.
+    /// Whether this verifier matches the password. The password is tried with and without SASLprep, because Redoubt
+    /// releases before 0.3.0 did not apply SASLprep.
     pub fn matches_password(&self, password: &str, is_same: fn(&[u8], &[u8]) -> bool) -> bool {
         let fits = |form: &str| {
             is_same(
@@ -108,8 +108,8 @@ fn saslprep(password: &str) -> Cow<'_, str> {
     stringprep::saslprep(password).ok().filter(|prepared| !prepared.is_empty()).unwrap_or(password.into())
 }
 
-/// Whether the text is the empty password, in plain text or hashed. A verifier with a very high iteration count is not
-/// checked.
+/// Whether the text is the empty password, in plain text or hashed. A SCRAM verifier with a very high iteration count
+/// is not tested.
 pub(crate) fn is_empty_password(text: &str, role: &str) -> bool {
     const MAX_CHECKED_ITERATIONS: u32 = 100_000;
     match Verifier::parse(text).filter(|given| given.iterations <= MAX_CHECKED_ITERATIONS) {

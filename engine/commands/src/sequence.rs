@@ -69,7 +69,7 @@ pub struct ReservedValues {
     pub row: SequenceRow,
     /// The first value, which the current call returns.
     pub first_value: i64,
-    /// The last value. The session caches the values up to this one for later calls.
+    /// The last of the reserved values. The session caches the values up to this one for later calls.
     pub last_value: i64,
 }
 
@@ -135,11 +135,11 @@ fn exhausted_error(of: &PgSequence, name: &str) -> PgError {
 /// The session's cached state for one sequence.
 #[derive(Clone, Copy, Debug)]
 pub struct UsedSequence {
-    /// The sequence storage that the reserved values came from.
+    /// The relation file of the sequence from which the cached values were reserved.
     pub storage: RelNode,
     /// The value that `nextval` last returned in this session, if any.
     pub current_value: Option<i64>,
-    /// The most recently used of the session's reserved values.
+    /// The reserved value that the session used most recently.
     pub last_used_value: i64,
     /// The last value that the session has reserved.
     pub last_reserved_value: i64,

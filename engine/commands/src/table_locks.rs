@@ -85,8 +85,8 @@ fn lock_descendant_tables(
     Ok(())
 }
 
-/// Recursively locks the relations that a view reads. Privileges are checked for the role as which the view accesses
-/// each one.
+/// Recursively locks the relations that a view reads. For each relation, privileges are checked for the role that the
+/// view uses to access it.
 fn lock_view_relations(
     scope: &StatementScope<'_>,
     view: &Relation,

@@ -4,7 +4,8 @@ use redoubt_error::{PgError, Severity, code};
 use redoubt_statement::settings::{DEFINITIONS, Parameter};
 
 const SETTING_PREFIX: &str = "redoubt.";
-/// The number of characters compared when searching for the nearest name. No setting's name is longer.
+/// The number of characters compared when searching for the setting name most similar to an unknown one. No setting's
+/// name is longer.
 const MAX_COMPARED_CHARS: usize = 64;
 
 /// Whether a name begins with `redoubt.`.

@@ -54,8 +54,8 @@ struct Options {
     parallel_workers: Option<usize>,
     process_toast: bool,
     process_main: bool,
-    /// Whether ONLY_DATABASE_STATS was specified. It updates only the oldest unfrozen transaction IDs, which never
-    /// change in Redoubt.
+    /// Whether ONLY_DATABASE_STATS was specified. In PostgreSQL that option only updates the oldest unfrozen
+    /// transaction IDs, which never change in Redoubt.
     only_database_stats: bool,
     buffer_limit_pages: Option<u32>,
     /// Whether this is an autovacuum run.
@@ -105,7 +105,8 @@ pub fn vacuum(steps: &mut dyn TransactionSteps, statement: &Vacuum) -> PgResult<
     Ok(())
 }
 
-/// Vacuums one table. Returns false if it was skipped. For a TOAST table, vacuums its owning table's TOASTed values.
+/// Vacuums one table. Returns false if it was skipped. For a TOAST table, vacuums the TOASTed values of the table that
+/// owns it.
 fn vacuum_target(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -> PgResult<bool> {
     // A system catalog's storage is located by a fixed number before any catalog can be read, so it cannot be replaced.
     let moves = options.full && options.process_main && !is_built_in(target.relid);
@@ -164,7 +165,7 @@ fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgRe
     Ok(false)
 }
 
-/// Returns the named tables, or all tables if none is named, excluding those that the user may not maintain.
+/// Returns the named tables, or all tables if none is named. Tables that the user may not maintain are left out.
 fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> PgResult<Vec<VacuumTarget>> {
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
@@ -337,7 +338,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &VacuumTarget, options: Options) ->
     Ok(Some(summary))
 }
 
-/// Removes dead TOASTed values if requested, and counts that as a vacuum of the TOAST table.
+/// Removes dead TOASTed values if requested, and records this as a vacuum of the TOAST table.
 fn vacuum_toast(
     tx: Transaction<'_>,
     table: &Relation,
@@ -527,8 +528,7 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
     }
 }
 
-/// Returns the autovacuum throttling that a table's cost parameters specify: a number of pages, and the delay after
-/// each such batch.
+/// Converts a table's autovacuum cost parameters to a batch size in pages and the delay after each batch.
 fn cost_delay(table: &Relation) -> Option<(u32, std::time::Duration)> {
     const DEFAULT_COST_LIMIT: f64 = 200.0;
     const PAGE_COST: f64 = 2.0;

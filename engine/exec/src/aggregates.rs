@@ -231,7 +231,7 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Compares two buffered input rows by the call's sort keys.
+    /// Compares two buffered input rows by the aggregate call's sort keys.
     #[inline(always)]
     fn compare_buffered_rows(
         &self,

@@ -9,7 +9,7 @@ use redoubt_access::Tid;
 /// it is read.
 #[derive(Debug, Default)]
 pub(crate) struct TidBitmap {
-    /// The bitmap words. Once normalised, they are in ascending order, and a lossy page has only one.
+    /// The bitmap words. After `normalize`, they are in ascending order, and a lossy page has only one word.
     words: Vec<BitmapWord>,
     /// The number of words already consumed by `pop_page`.
     consumed_words: usize,
@@ -51,7 +51,7 @@ const MAX_UNSORTED_WORDS: usize = 1 << 16;
 const WORD_BITS: u16 = 64;
 
 impl TidBitmap {
-    /// Creates an empty set that uses about `bytes` of memory before it becomes lossy.
+    /// Creates an empty TID bitmap that uses about `bytes` of memory before it becomes lossy.
     pub(crate) fn new(bytes: usize) -> Self {
         let max_exact_pages = (bytes / MEMORY_PER_PAGE_BYTES).max(16);
         TidBitmap {
@@ -72,7 +72,7 @@ impl TidBitmap {
         self.pages().map(|page| page[0].block)
     }
 
-    /// Returns the block number and first slot of each remaining page, in order.
+    /// Returns the block number and first line pointer number of each remaining page, in order.
     pub(crate) fn first_tid_per_page(&self) -> impl Iterator<Item = (u32, u16)> {
         self.pages().map(|page| (page[0].block, page[0].first_slot()))
     }
@@ -135,7 +135,7 @@ impl TidBitmap {
         other.words.into_iter().for_each(|word| self.add_word(word));
     }
 
-    /// Keeps only the rows that are, or may be, in both sets. Both must be normalised.
+    /// Keeps only the rows that are, or may be, in both sets. `normalize` must have been called on both.
     pub(crate) fn intersect(&mut self, other: &TidBitmap) {
         let (mut common, mut others) = (Vec::new(), other.pages().peekable());
         for page in self.pages() {

@@ -45,7 +45,7 @@ impl<'a> Exec<'a> {
     /// Checks a row against the row-level security policies.
     ///
     /// # Errors
-    /// `42501`, and any error from evaluating the expressions.
+    /// `42501` if a policy rejects the row, and any error from evaluating the expressions.
     pub(crate) fn check_policies(&mut self, node: &'a ModifyTable, row: CheckedRow) -> PgResult<()> {
         for check in node.policy_checks.iter().filter(|check| check.row == row) {
             if !is_true(self.eval_value(&check.condition)?) {
@@ -91,7 +91,8 @@ impl<'a> Exec<'a> {
     }
 
     /// Whether the new row satisfies the table's current partition constraint. It is checked only for a default
-    /// partition that has lost values to a new partition since the statement was planned.
+    /// partition, and only if a partition created since the statement was planned has taken over some of its key
+    /// values.
     fn fits_current_partition_bound(&self, node: &ModifyTable) -> PgResult<bool> {
         let relations = self.ctx.storage.relations;
         if !node.write_info.relation.class.relispartition || !relations.has_lost_partition_values(node.relid)

@@ -62,7 +62,8 @@ pub trait Relations {
     /// Fails if locking or reading pages fails.
     fn lock_and_check_unchanged(&self, table: &Arc<Relation>, mode: LockMode) -> PgResult<bool>;
 
-    /// Whether a new partition has taken over values from this default partition since a running statement was planned.
+    /// Whether a new partition has taken over key values from this default partition since a running statement was
+    /// planned.
     fn has_lost_partition_values(&self, partition: Oid) -> bool;
 
     /// Whether other transactions have changed the catalogs since the statement began.
@@ -90,8 +91,8 @@ pub trait Relations {
     /// Fails if reading the catalogs or writing pages fails.
     fn log_change(&self, relid: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()>;
 
-    /// Whether the current user may read these columns of a table, or all of its columns if the list is empty. Messages
-    /// must show no other values.
+    /// Whether the current user may read these columns of a table, or all of its columns if the list is empty. Error
+    /// messages must show only values that the user may read.
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.
@@ -139,7 +140,8 @@ pub trait Relations {
     /// Returns any error from the foreign data wrapper.
     fn modify_foreign_row(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>>;
 
-    /// Calls `run` as the statement's next command, which sees `snapshot` plus the transaction's changes since then.
+    /// Calls `run` as a new command within the statement (like `CommandCounterIncrement`). The command sees `snapshot`
+    /// plus the transaction's changes since then.
     ///
     /// # Errors
     /// Returns any error from `run`.
@@ -171,7 +173,7 @@ pub trait Relations {
     ) -> PgResult<bool>;
 
     /// Returns the copies of a foreign key in the partitions that are being detached concurrently, and locks those
-    /// partitions. They matter because such a partition keeps the foreign key after it is detached.
+    /// partitions. The copies matter because such a partition keeps the foreign key after it is detached.
     ///
     /// # Errors
     /// Fails if locking or reading the catalogs fails.
@@ -229,7 +231,7 @@ pub trait Relations {
 pub(crate) enum OpenIndex {
     /// A B-tree, ordered by the bytes of its keys.
     BTree(Arc<BTree>),
-    /// A GiST index, whose keys each cover several values.
+    /// A GiST index. Each of its keys can cover several values.
     Gist(Arc<Gist>, Arc<GistColumns>),
     /// A GIN index, with one entry for each key of a row.
     Gin(Arc<BTree>),

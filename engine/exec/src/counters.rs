@@ -91,7 +91,7 @@ impl TransactionScans {
         self.lock().get(&storage.0).copied().unwrap_or_default()
     }
 
-    /// Clears all counters, retaining capacity for `retained` relations.
+    /// Clears all counters, but keeps allocated space for about `retained` relations.
     pub fn clear(&self, retained: usize) {
         let mut all = self.lock();
         all.clear();
@@ -123,7 +123,7 @@ impl NodeScanCounters {
         Ok(NodeScanCounters { relation, transaction, scans: 0, tuples_returned: 0, tuples_fetched: 0 })
     }
 
-    /// Adds the counts to the relation's and the transaction's statistics, and resets them.
+    /// Adds the counts to the relation's and the transaction's statistics, and resets the counts to zero.
     pub(crate) fn flush(&mut self) {
         if self.scans | self.tuples_returned | self.tuples_fetched == 0 {
             return;

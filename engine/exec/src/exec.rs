@@ -86,10 +86,11 @@ pub type RowCallback<'a> = &'a mut dyn FnMut(&[Datum]) -> PgResult<()>;
 /// Like [`RowCallback`], but also receives the text columns that were not converted to datums.
 pub type ClientRowCallback<'a> = &'a mut dyn FnMut(&[Datum], Option<&RawTextColumns>) -> PgResult<()>;
 
-/// An execution while it is running: its plan, context and frame.
+/// An execution while it is running: its plan, context and frame (the values of all slots).
 pub(crate) struct Exec<'a> {
     pub plan: &'a Plan,
-    /// The same plan as an `Arc`, for code that retains it. `None` when only expressions are evaluated.
+    /// The same plan as `plan`, as an `Arc` for code that keeps a reference to it. `None` when only expressions are
+    /// evaluated.
     pub shared_plan: Option<&'a Arc<Plan>>,
     pub ctx: &'a ExecContext<'a>,
     pub frame: Vec<Datum>,
@@ -320,8 +321,8 @@ impl Execution {
         self.runtime.instrumentation = Some(Box::new(Instrumentation::new(self.plan.nodes.len(), timing)));
     }
 
-    /// Declares that all remaining rows will be fetched, with no other statement in between. Some may then be computed
-    /// ahead.
+    /// Declares that all remaining rows will be fetched, with no other statement in between. Some rows may then be
+    /// computed before they are requested.
     pub fn declare_fetch_all(&mut self) {
         self.fetches_all_rows = true;
     }
@@ -388,7 +389,8 @@ impl Execution {
         }
     }
 
-    /// Sets the crosscheck snapshot. Changing a row that is not visible to it fails with `40001`.
+    /// Sets the crosscheck snapshot of a foreign key action. Changing a row that is not visible to this snapshot fails
+    /// with `40001`.
     pub(crate) fn set_crosscheck_snapshot(&mut self, snapshot: Option<Arc<Snapshot>>) {
         self.runtime.crosscheck_snapshot = snapshot;
     }
@@ -500,10 +502,11 @@ impl Execution {
         self.elapsed.is_none() && self.rule_params.is_none() && self.stored_rows.is_none()
     }
 
-    /// Runs to completion all the plans that rewrite rules generated from the statement, and stores this plan's rows.
+    /// Runs to completion all the plans that rewrite rules generated from the statement, and stores the rows of the
+    /// statement's own plan.
     ///
     /// # Errors
-    /// Returns any error from the plans or from `selected`.
+    /// Returns any error from the plans or from the callback `selected`.
     #[cold]
     pub fn run_rewritten(
         &mut self,

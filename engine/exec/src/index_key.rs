@@ -155,8 +155,8 @@ pub fn encode_payload<'v>(
     Ok(())
 }
 
-/// Rejects keys that PostgreSQL would certainly reject as too large, so that dumps can be restored there. The B-tree
-/// itself accepts keys of any length.
+/// Rejects keys that PostgreSQL would certainly reject as too large, so that dumps can be restored in PostgreSQL.
+/// Redoubt's own B-tree accepts keys of any length.
 #[cold]
 fn check_compressed_size<'v>(index: &IndexInfo, values: impl Iterator<Item = &'v Datum>) -> PgResult<()> {
     const ROW_HEADER_BYTES: usize = 8;

@@ -3,8 +3,9 @@
 //! It is a single loop over a program's steps, whose operands and results are slots of the frame. It does not allocate
 //! for integers, and recurses only for subqueries.
 
-/// Stores a scalar in a slot, in place if the slot already has the same variant, as it usually does. Moving a newly
-/// built datum would stall the CPU, which cannot forward several narrow stores to one wide load.
+/// Stores a scalar in a slot, overwriting only the payload if the slot's datum already has the same variant, as it
+/// usually does. Moving a newly built datum would stall the CPU, which cannot forward several narrow stores to one wide
+/// load.
 macro_rules! put {
     ($slot:expr, $variant:ident, $value:expr) => {{
         let value = $value;
@@ -205,7 +206,8 @@ fn apply_bool_arg(frame: &mut [Datum], arg: Slot, out: Slot, first: bool, and: b
     value != and
 }
 
-/// Computes an uncommon step that only reads the frame. Returns the output slot and its value.
+/// Computes one of the less common kinds of step, which only read the frame. Returns the output slot and the value for
+/// it.
 #[inline(always)]
 fn compute_uncommon_step(
     step: &Step,

@@ -52,7 +52,8 @@ enum NormalizedKey<'d> {
 }
 
 impl<'d> NormalizedKey<'d> {
-    /// Returns a value's normalised form, or `None` if it would have to be computed.
+    /// Returns a value's normalised form if it can be read directly from the datum, or `None` if it would have to be
+    /// computed.
     #[inline(always)]
     fn from_datum(order: ValueOrder, value: &'d Datum) -> Option<Self> {
         Some(match value {

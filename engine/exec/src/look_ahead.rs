@@ -26,7 +26,7 @@ pub(crate) struct LookAhead {
     input: PlanState,
     consumer: NodeId,
     add_lookups: AddLookupsFn,
-    /// The count of cache misses when the last row was returned to the consumer.
+    /// The count of buffer cache misses when the last row was returned to the node that consumes this input.
     misses_at_last_row: Option<ColdReadCount>,
     /// The rows computed ahead of time. The buffer is created when the consuming node first misses the buffer cache.
     buffer: Option<Box<LookAheadBuffer>>,

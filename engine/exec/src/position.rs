@@ -6,7 +6,7 @@ use redoubt_plan::{NodeKind, Plan};
 
 /// How a plan's output rows map to the rows of one table.
 pub enum CursorRowMapping<'p> {
-    /// The plan locks rows, so the table's current row is identified through these row locks on it.
+    /// The plan locks rows, so the table's current row is identified through these row locks on the table.
     FromRowLocks(Vec<&'p RowLock>),
     /// A single scan of the table passes its rows straight to the output.
     FromSingleScan,

@@ -9,7 +9,7 @@ use redoubt_plan::metadata::IndexInfo;
 use redoubt_txn::{IndexKeySet, Isolation, ReadTarget, SerializableReader};
 use std::sync::Arc;
 
-/// Takes predicate locks on one index before it is searched. Does nothing at other isolation levels.
+/// Takes predicate locks on one index before it is searched. Does nothing at isolation levels other than SERIALIZABLE.
 pub(crate) struct IndexPredicateLocker<'a> {
     reader: Option<SerializableReader<'a>>,
     index: &'a IndexInfo,
@@ -60,7 +60,7 @@ impl IndexPredicateLocker<'_> {
         }
     }
 
-    /// Locks the whole table, for a search that can find rows that have no index entry.
+    /// Takes a predicate lock on the whole table, for a search that can find rows that have no index entry.
     pub(crate) fn lock_table(&self) {
         self.reader.iter().for_each(|reader| reader.lock(ReadTarget::Table));
     }

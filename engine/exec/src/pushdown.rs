@@ -13,7 +13,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 
 use crate::ExecContext;
 
-/// Scans of fewer blocks never use pushdown, and do not even check the setting.
+/// The minimum number of blocks in a scan that uses pushdown. Smaller scans do not even check the pushdown setting.
 const MIN_PUSHDOWN_BLOCKS: u32 = 16;
 /// Conditions nested more deeply than this are not pushed down.
 const MAX_CONDITION_DEPTH: u32 = 16;
@@ -92,7 +92,7 @@ pub(crate) fn prefilter_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Opt
     Pushdown::new(&conditions, 0..0, None).filter(Pushdown::can_filter_rows)
 }
 
-/// Returns the pushdown statistics for EXPLAIN ANALYZE, or `None` if storage has filtered no page.
+/// Returns the pushdown statistics for EXPLAIN ANALYZE, or `None` if the storage nodes have not filtered any page.
 pub fn pushdown_detail(pushdown: &Pushdown) -> Option<NodeDetail> {
     let (filtered_pages, bytes) =
         (pushdown.filtered_scan().filtered_pages(), pushdown.filtered_scan().received_bytes());

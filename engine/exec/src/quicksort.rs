@@ -54,7 +54,7 @@ pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ord
     }
 }
 
-/// Checks for interrupts if the number of items is large, since the comparison function might not.
+/// Checks for interrupts if the number of items is large, since the comparison function might not check for them.
 #[inline]
 pub(crate) fn check_for_interrupts(items: usize) -> PgResult<()> {
     const MIN_ITEMS_FOR_INTERRUPT_CHECK: usize = 4096;

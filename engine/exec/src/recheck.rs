@@ -23,11 +23,11 @@ use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
 /// The single row that a FROM item returns during an EvalPlanQual recheck. An item that was null-extended by an outer
-/// join has none.
+/// join has no such row.
 pub(crate) struct RecheckRow {
     /// The range table index of the FROM item.
     range_index: usize,
-    /// The table that contains the row, or 0 if the item is not a table.
+    /// The table that contains the row, or 0 if the FROM item is not a table.
     table: Oid,
     row: RecheckRowData,
 }
@@ -114,7 +114,8 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Substitutes another version of one table's row into the current row of `input`, without checking any conditions.
+    /// Loads another version of one table's row into the slots, as part of the current joined row of `input`, without
+    /// checking any conditions.
     pub(crate) fn replace_version(
         &mut self,
         input: NodeId,
@@ -226,8 +227,8 @@ pub(crate) struct RecheckRowScan {
     id: NodeId,
     range: usize,
     is_done: bool,
-    /// The real scan, if the FROM item is a LATERAL union. Such a union reads the columns of other items, so it may no
-    /// longer produce the row that it originally contributed.
+    /// The real scan, if the FROM item is a LATERAL union. Such a union reads the columns of other FROM items, so when
+    /// their rows change it may no longer produce the row that it originally contributed.
     lateral_scan: Option<Box<dyn Node>>,
 }
 

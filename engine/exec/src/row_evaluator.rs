@@ -62,7 +62,8 @@ pub struct SharedFrameProgram {
     program: Program,
     array_caches: Vec<Option<ArrayCache>>,
     frame_region: Range<usize>,
-    /// The slots, in the program's own region of the frame, for the columns that are not read in place.
+    /// The slots, in the program's own region of the shared frame, into which the caller copies the columns that the
+    /// program does not read in place.
     copied_column_slots: Range<usize>,
     /// The frame positions of intermediate values, which are cleared after each run. Otherwise one could keep a second
     /// reference to a variable's large value, and the next change to that variable would have to copy the value.

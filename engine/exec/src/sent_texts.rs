@@ -1,12 +1,13 @@
-//! Text columns that are only sent to the client are copied from the stored row without being converted to datums.
+//! Copies text columns from the stored row without converting them to datums, if their only use is to be sent to the
+//! client.
 
 use redoubt_plan::{Plan, Slot};
 use std::ops::Range;
 
-/// The maximum buffer size that an idle execution retains.
+/// The largest capacity that the buffer of raw text columns keeps while the execution is cached between runs.
 const MAX_RETAINED_BYTES: usize = 512;
 
-/// The text columns of the current result row that bypass the slots, as stored UTF-8 bytes.
+/// The text columns of the current result row that are not converted to datums, kept as their stored UTF-8 bytes.
 pub struct RawTextColumns {
     first_slot: usize,
     bytes: Vec<u8>,

@@ -26,7 +26,7 @@ pub(crate) struct TableReader {
     /// The table OID and TID of the last row returned.
     pub last_row: Cell<Option<TableRow>>,
     /// The minimum number of stored columns that a row needs in order to use the `IS_PLAIN` fast path of [`deform`].
-    /// [`usize::MAX`] if the fast path is not known to be usable.
+    /// [`usize::MAX`] disables the fast path, when it is not known to be usable.
     fast_path_min_natts: usize,
 }
 

@@ -56,7 +56,7 @@ impl TransitionTable {
         })
     }
 
-    /// Returns row number `row` (0-based) of the table in a parameter value, or `None` past the end.
+    /// Returns row number `row` (0-based) of the transition table that `parameter` holds, or `None` past the end.
     pub(crate) fn row_at(parameter: &Datum, row: usize) -> PgResult<Option<Datum>> {
         let store = match parameter {
             Datum::Table(table) => (&**table as &dyn Any).downcast_ref::<SharedStore>(),

@@ -47,7 +47,8 @@ impl RowTids {
     pub(crate) const NONE: RowTids = RowTids { old: Tid::INVALID, new: Tid::INVALID };
 }
 
-/// Returns the system columns of a row version. One that is not stored gets zeros, and PostgreSQL's invalid `ctid`.
+/// Returns the system columns of a row version. A version that is not stored gets zeros, and PostgreSQL's invalid
+/// `ctid`.
 ///
 /// # Errors
 /// Fails if the row's page cannot be read.
@@ -124,7 +125,7 @@ pub(crate) struct TableTriggerState {
     user: Oid,
 }
 
-/// The state of one kind of event that a statement performs on a table.
+/// The trigger state for one kind of event (such as INSERT or UPDATE) that a statement performs on a table.
 struct StatementEventState {
     event: TriggerEvent,
     /// The columns that the statement assigns.
@@ -133,7 +134,8 @@ struct StatementEventState {
     /// For each AFTER STATEMENT trigger, whether it is to fire. The decision is made whenever a part of the statement
     /// finishes performing this event. A part is the main query, a WITH query or a foreign key action.
     trigger_decisions: Vec<(Oid, bool)>,
-    /// Whether a row trigger has seen the transition tables. Further changes then count as a new statement.
+    /// Whether a row trigger has already seen the transition tables. If so, further changes are treated as belonging to
+    /// a new statement.
     is_closed: bool,
 }
 
@@ -169,7 +171,8 @@ fn assigned_columns(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
     all.into()
 }
 
-/// Whether a trigger matches an event, timing and level, and for UPDATE OF the assigned columns.
+/// Whether a trigger matches an event, timing and level (row or statement). An UPDATE OF trigger must also name one of
+/// the assigned columns.
 fn trigger_matches(
     trigger: &PgTrigger,
     event: TriggerEvent,

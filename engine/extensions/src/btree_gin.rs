@@ -15,8 +15,8 @@ pub(crate) const EXTENSION: Extension = Extension {
     define_objects,
 };
 
-/// A GIN operator class that indexes each value under a single key, its B-tree key. The type OID only matters for
-/// `bpchar`.
+/// A GIN operator class that indexes each value under a single key, which is the value's B-tree key. The field is the
+/// type's OID, which only matters for `bpchar`.
 #[derive(Debug)]
 struct OrderedGinClass(Oid);
 

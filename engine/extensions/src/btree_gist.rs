@@ -46,8 +46,8 @@ static FLOAT_CLASS: BoundsClass = BoundsClass { distance: Some(min_float_distanc
 static BPCHAR_CLASS: BoundsClass =
     BoundsClass { encode: |value| btree_key(types::BPCHAR, value), ..DEFAULT_BOUNDS_CLASS };
 
-/// Returns the key type of the operator class for the type `name`. The class for enums has none, because the engine
-/// needs the index column to have the actual enum type.
+/// Returns the index key type of the operator class for the type `name`. The class for enums has no separate key type,
+/// because the engine needs the index column to have the actual enum type.
 fn key_type(name: &str) -> Option<&'static str> {
     Some(match name {
         "anyenum" => return None,

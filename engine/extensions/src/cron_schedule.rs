@@ -12,7 +12,7 @@ use std::sync::Arc;
 const SECOND_US: i64 = 1_000_000;
 const MINUTE_US: i64 = 60 * SECOND_US;
 const MINUTES_PER_DAY: i64 = 24 * 60;
-/// How many days ahead to search for the next run. February 29 falls on every day of the week within this period.
+/// How many days ahead to search for the next run. It is long enough for February 29 to fall on every day of the week.
 const MAX_SEARCH_DAYS: i64 = 40 * 366;
 /// The bit in the day-of-month mask that represents `$`, the last day of the month.
 const LAST_DAY_OF_MONTH_BIT: u64 = 1;
@@ -37,8 +37,8 @@ struct CronFields {
     /// Whether both the day of the month and the day of the week are restricted. If so, a day only has to match one of
     /// them.
     matches_either_day: bool,
-    /// Whether the hour field starts with `*`. Such a job runs in both occurrences of the hour that repeats when clocks
-    /// go back.
+    /// Whether the hour field starts with `*`. When clocks go back and an hour repeats, such a job runs in both
+    /// occurrences of that hour.
     is_any_hour: bool,
     is_any_minute: bool,
 }

@@ -25,8 +25,8 @@ pub struct ExtensionDefinition {
     pub postgres_version: PostgresVersion,
     /// The other extensions that this extension depends on.
     pub required_extensions: &'static [&'static str],
-    /// Whether an earlier Redoubt release installed this same extension version with fewer functions and operator
-    /// classes.
+    /// Whether this extension version has gained functions or operator classes since an earlier Redoubt release, so
+    /// that existing installations may lack them.
     pub has_objects_added_later: bool,
     /// SQL scripts that run after the declared objects have been created, to add tables, views and PL/pgSQL functions.
     /// `@extschema@` is replaced by the extension's schema, and makes the extension non-relocatable.
@@ -138,7 +138,7 @@ pub struct OperatorClass {
 }
 
 impl ExtensionDefinition {
-    /// Declares a function. It is immutable and strict unless the caller changes that on the result.
+    /// Declares a function. It is immutable and strict unless the caller changes that through the returned `Function`.
     pub fn function(&mut self, signature: &str, code: ScalarFn) -> &mut Function {
         self.declare_function(signature, Some(ExtensionSymbol::Scalar(code)))
     }
@@ -245,7 +245,7 @@ impl ExtensionDefinition {
         self.composites.push((name, parse_arguments(columns)));
     }
 
-    /// Declares the operators `=` and `<>`, which compare the values' keys.
+    /// Declares the operators `=` and `<>` for a type. They compare the values' sort keys.
     pub fn equality_operators(&mut self, name: &str) {
         let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| compare_extension_values(a, b).is_eq());
         self.function(&format!("{name}_eq({name}, {name}) bool"), equal)
@@ -313,7 +313,7 @@ impl ExtensionDefinition {
             .with_numbered_operators(&operators)
     }
 
-    /// Declares functions that hash the values' keys, and their hash operator class.
+    /// Declares functions that hash a type's values by their sort keys, and the hash operator class that uses them.
     pub fn hash_class(&mut self, class: &str, name: &'static str, function: &str) {
         self.function(&format!("{function}({name}) int4"), |ctx, args| {
             hash_value_key(ctx, "hashvarlena", args)
@@ -375,8 +375,8 @@ impl Function {
         self.arguments.iter().filter(|argument| !argument.is_output).map(|argument| &*argument.type_name)
     }
 
-    /// Returns the function's `pg_proc.prosrc`. Existing databases store this symbol, so a signature must stay declared
-    /// once it has been released.
+    /// Returns the function's `pg_proc.prosrc`. Existing databases store this symbol, so a function signature must
+    /// never be removed once it has been released.
     pub fn symbol(&self, extension: &Extension) -> String {
         format!(
             "{}:{}({}){}",
@@ -474,7 +474,7 @@ impl OperatorClass {
     }
 }
 
-/// Compares two values of an extension type. No type OID is needed for this.
+/// Compares two values of an extension type, without needing the type's OID.
 pub fn compare_extension_values(a: &Datum, b: &Datum) -> std::cmp::Ordering {
     compare::cmp(0, a, b)
 }

@@ -21,7 +21,7 @@ use rustc_hash::FxHashMap;
 /// The `pg_collation.oid` of the `default` collation.
 const DEFAULT_COLLATION: Oid = 100;
 
-/// The schema that an extension is installed in, and its owners.
+/// The schema that an extension is installed in, and the owners of the extension and of its objects.
 #[derive(Clone, Copy, Debug)]
 pub struct InstallTarget {
     /// The schema for the extension's objects.
@@ -139,8 +139,8 @@ impl<'a> Installer<'a> {
         Ok(oid)
     }
 
-    /// Returns the dependencies of an object that has a schema and an owner, and that also depends on the objects in
-    /// `normal`.
+    /// Returns the dependencies of a new extension object: on the installation's schema, on the owner, and normal
+    /// dependencies on the objects in `normal`.
     fn object_dependencies<'t>(&self, normal: &'t [ObjectAddress]) -> ObjectDependencies<'t> {
         ObjectDependencies {
             namespace: self.schema,
@@ -159,7 +159,7 @@ impl<'a> Installer<'a> {
             .ok_or_else(|| PgError::internal(format!("extension {extension} is missing")))
     }
 
-    /// Replaces each `@extension` in SQL from the definition with that extension's schema.
+    /// Replaces each `@extension` placeholder in the definition's SQL with the schema of the extension that it names.
     fn substitute_schemas(&self, sql: &str) -> PgResult<String> {
         let mut parts = sql.split('@');
         let mut text = parts.next().unwrap_or_default().to_owned();
@@ -261,7 +261,7 @@ impl<'a> Installer<'a> {
     }
 }
 
-/// Returns the names of the functions that must be created before the base type can be defined.
+/// Returns the names of the I/O functions that must be created before the base type can be defined.
 fn io_function_names(base: &BaseType) -> [String; 7] {
     ["in", "out", "recv", "send", "typmod_in", "typmod_out", "analyze"]
         .map(|suffix| format!("{}_{suffix}", base.name))

@@ -239,7 +239,7 @@ fn sort(value: &Datum, direction: &str) -> PgResult<ArrayValue> {
     array_with_same_bounds(value, List(numbers))
 }
 
-/// Implements `subarray`. A negative `start` counts from the end. If `len` is not positive, that many elements are
+/// Implements `subarray`. A negative `start` counts from the end. If `len` is zero or negative, `-len` elements are
 /// omitted from the end.
 fn subarray(numbers: &[i32], start: i64, len: i64) -> List {
     let count = numbers.len() as i64;

@@ -53,7 +53,7 @@ pub struct Extension {
     pub version: &'static str,
     /// The comment that is set on the extension when it is installed.
     pub comment: &'static str,
-    /// Whether the CREATE privilege on the database is enough to install it.
+    /// Whether the CREATE privilege on the database is enough to install the extension.
     pub trusted: bool,
     /// The function that declares the extension's objects.
     pub define_objects: fn(&mut ExtensionDefinition),

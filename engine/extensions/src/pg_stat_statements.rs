@@ -25,7 +25,8 @@ pub(crate) const EXTENSION: Extension = Extension {
 
 const MAX_QUERY_BYTES: usize = 16 * 1024;
 
-/// The view's columns, in groups of the same type. Version 1.12 adds the columns marked `+` and drops those marked `-`.
+/// The view's columns, as pairs of a type and space-separated column names. Extension version 1.12 adds the columns
+/// marked `+` and drops those marked `-`.
 const VIEW_COLUMNS: &[(&str, &str)] = &[
     ("oid", "userid dbid"),
     ("bool", "toplevel"),
@@ -139,10 +140,10 @@ struct Entry {
     execution_stats: TimingStats,
     resource_usage: [i64; 7],
     rows: i64,
-    /// The accumulated time of fetches from a statement that has not finished yet.
+    /// The time spent so far in fetches from an execution of the statement that has not finished yet.
     unfinished_fetch_ms: f64,
-    /// The entry's eviction score: its number of executions, reduced by 1% at each eviction pass so that statements
-    /// that no longer run are eventually evicted.
+    /// The entry's usage score, which decides eviction. It counts executions, and is reduced by 1% at each eviction
+    /// pass so that statements that no longer run are eventually evicted.
     usage_score: u64,
     stats_since_us: i64,
     min_max_since_us: i64,

@@ -1,5 +1,5 @@
 //! Parts of `regress`, the C library of PostgreSQL's regression suite: the types `widget` (a circle written `(x,y,r)`)
-//! and `city_budget` (four integers), and the encoding tests, which run the server's own converters.
+//! and `city_budget` (four integers), and the encoding tests, which run the server's own encoding converters.
 
 use crate::calls::{build_record, invalid_parameter_error, scalar};
 use redoubt_error::{PgError, PgResult};

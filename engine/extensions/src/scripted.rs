@@ -21,7 +21,8 @@ const UPDATE_SCRIPTS: &[(&str, &str)] = &[
 ];
 
 impl ScriptedExtension {
-    /// Returns the update script with this file name or, if there is none, the first version's script.
+    /// Returns the update script with this file name or, if there is none, the script that installs the extension's
+    /// first version.
     pub fn script_for_file(&self, file: &str) -> &'static str {
         UPDATE_SCRIPTS.iter().find(|(name, _)| *name == file).map_or(self.script, |(_, text)| text)
     }

@@ -103,8 +103,8 @@ fn invalid_return_type_error(detail: impl Into<String>) -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, "invalid return type").detail(detail)
 }
 
-/// Looks up the symbols of `$libdir/tablefunc` that users refer to when they declare a `crosstab` function with their
-/// own result columns.
+/// Returns the implementation of a C symbol of `$libdir/tablefunc`. Users name these symbols when they declare a
+/// `crosstab` function with their own result columns.
 pub(crate) fn implementation_for_symbol(
     symbol: &str,
 ) -> Option<redoubt_functions::extension::ExtensionSymbol> {

@@ -2,7 +2,8 @@
 
 use redoubt_version::PostgresVersion::{self, V18};
 
-/// Rows of (extension, PostgreSQL version, extension version). The rows of each extension are in ascending order.
+/// The later versions of built-in extensions, as (extension, PostgreSQL version that introduced it, extension version).
+/// The rows of each extension are in ascending order.
 const LATER_VERSIONS: &[(&str, PostgresVersion, &str)] = &[
     ("amcheck", V18, "1.5"),
     ("btree_gist", V18, "1.8"),
@@ -20,7 +21,8 @@ const LATER_VERSIONS: &[(&str, PostgresVersion, &str)] = &[
     ("postgres_fdw", V18, "1.2"),
 ];
 
-/// Returns the versions of an extension, other than its first, that are available in this cluster, in ascending order.
+/// Returns, in ascending order, the versions of an extension that are available in this cluster, omitting its first
+/// version.
 pub fn later_versions(extension: &str) -> impl Iterator<Item = &'static str> {
     let rows = LATER_VERSIONS
         .iter()

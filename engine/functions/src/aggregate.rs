@@ -61,7 +61,8 @@ impl AggState {
         }
     }
 
-    /// The bytes of heap memory owned by the state that grow with the number of input rows.
+    /// Returns the size in bytes of the state's heap memory, counting only the memory that grows with the number of
+    /// input rows.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         match self {
@@ -82,7 +83,7 @@ impl AggState {
         }
     }
 
-    /// Returns the internal state, first converting the SQL value with `make` if necessary.
+    /// Returns the internal (Rust) state. If the state is still an SQL value, first converts it with `make`.
     pub fn get_or_init<T: InternalState>(
         &mut self,
         make: impl FnOnce(&Datum) -> PgResult<T>,
@@ -171,8 +172,8 @@ pub fn transition_function(prosrc: &str) -> Option<TransFn> {
     })
 }
 
-/// Looks up a final function by `pg_proc.prosrc`. `None` means that it is an ordinary function, which
-/// [`crate::builtin`] finds.
+/// Looks up a final function by `pg_proc.prosrc`. `None` means that it is an ordinary scalar function, to be looked up
+/// with [`crate::builtin`] instead.
 pub fn final_function(prosrc: &str) -> Option<FinalFn> {
     FINAL_FNS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
         ExtensionSymbol::Final(function) => Some(function),
@@ -180,8 +181,8 @@ pub fn final_function(prosrc: &str) -> Option<FinalFn> {
     })
 }
 
-/// Looks up a combine function by `pg_proc.prosrc`. `None` means that it is an ordinary function, which
-/// [`crate::builtin`] finds.
+/// Looks up a combine function by `pg_proc.prosrc`. `None` means that it is an ordinary scalar function, to be looked
+/// up with [`crate::builtin`] instead.
 pub fn combine_function(prosrc: &str) -> Option<CombineFn> {
     COMBINE_FNS.get(prosrc).copied()
 }

@@ -222,7 +222,8 @@ pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T>
     arg_in_place(args, index)
 }
 
-/// Reads an argument without reserving memory. The function must reserve memory itself for any copy that it makes.
+/// Reads an argument without reserving memory for copies of it. A SQL function that reads an argument this way must
+/// itself reserve memory for any copy that it makes.
 #[inline]
 pub(crate) fn arg_in_place<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
     match args.get(index) {

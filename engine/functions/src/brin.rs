@@ -11,23 +11,26 @@ use std::ops::RangeInclusive;
 const BOUND_WIDENING_DIVISOR: u128 = 16;
 const BOUND_BYTES: usize = 16;
 const HEADER_BYTES: usize = 1 + 2 * BOUND_BYTES;
-/// The space for the summaries of all columns, which share one B-tree entry.
+/// The maximum combined size of the BRIN summaries of all columns for one block range. They are stored together in one
+/// B-tree entry.
 const MAX_SUMMARY_BYTES: usize = 2600;
 
-/// What a column's summary stores in addition to its minimum and maximum.
+/// The kind of BRIN operator class, which determines what a column's summary stores in addition to its minimum and
+/// maximum.
 #[derive(Clone, Copy, Debug)]
 pub enum BrinClass {
     /// The summary stores only the minimum and maximum.
     MinMax,
-    /// The summary stores at most this many intervals of values.
+    /// The BRIN summary stores the values as a list of at most this many intervals.
     Intervals(usize),
     /// A Bloom filter with the given number of bytes and of hash functions.
     Bloom(usize, usize),
-    /// A GiST key that covers all values, for types that have no ordering.
+    /// The summary stores a GiST key that covers all values in the block range. Used for types that have no ordering.
     Inclusion(&'static dyn GistClass),
 }
 
-/// A scan condition on one column. Keys are memory-comparable.
+/// A BRIN scan condition on one column. Its values are encoded as keys whose byte order matches the order of the
+/// values.
 pub enum BrinTest {
     /// Matches NULL values (`IS NULL`).
     IsNull,
@@ -35,7 +38,7 @@ pub enum BrinTest {
     Between(RangeInclusive<u128>),
     /// Matches the value with this key.
     Equal(Vec<u8>),
-    /// A strategy number and a query key, for an inclusion operator class.
+    /// A test for a BRIN inclusion operator class: the operator's strategy number and its encoded operand.
     Operator(i16, Vec<u8>),
 }
 
@@ -48,7 +51,8 @@ pub struct BrinLayout {
     pub classes: Vec<BrinClass>,
 }
 
-/// Returns the first 16 bytes of a key, zero-padded, as a number. Summaries store their bounds in this form.
+/// Returns the first 16 bytes of an index key, zero-padded, as a number. BRIN summaries store their minimum and maximum
+/// in this form.
 pub fn key_to_bound(key: &[u8]) -> u128 {
     u128::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
 }
@@ -205,7 +209,8 @@ impl BrinLayout {
     }
 }
 
-/// Returns the byte index and bit mask for each hash function, computed by double hashing.
+/// Returns the Bloom filter bits for a key: a byte index and a bit mask for each hash function. The hashes are derived
+/// from one digest by double hashing.
 fn bloom_bits(key: &[u8], hashes: usize, bytes: usize) -> impl Iterator<Item = (usize, u8)> + use<> {
     let digest = key_to_bound(&Md5::digest(key));
     let bits = (0..hashes as u128)

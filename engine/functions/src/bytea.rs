@@ -147,7 +147,7 @@ fn trim<'a>(bytes: &'a [u8], set: &[u8]) -> &'a [u8] {
     trim_end(trim_start(bytes, set), set)
 }
 
-/// Converts an index to `usize`. Fails with `2202E` if it is outside the value.
+/// Converts an index to `usize`. Fails with `2202E` unless it is at least 0 and less than `len`.
 fn check_index(index: i64, len: i64) -> PgResult<usize> {
     if index < 0 || index >= len {
         return Err(PgError::new(

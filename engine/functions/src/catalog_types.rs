@@ -224,7 +224,7 @@ mod tests {
     use super::*;
     use crate::PlainEnv;
 
-    /// The expected results were taken from PostgreSQL 15.18.
+    /// Checks the errors for malformed `aclitem` values. The expected results were taken from PostgreSQL 15.18.
     #[test]
     fn malformed_items_are_rejected() {
         let check = |text: &str, expect: &str| {
@@ -237,7 +237,7 @@ mod tests {
         check("=r/", "a name must follow the \"/\" sign");
     }
 
-    /// The expected results were taken from PostgreSQL 15.18.
+    /// Checks the hash values of `aclitem`s. The expected results were taken from PostgreSQL 15.18.
     #[test]
     fn acl_hash_sums_match_postgres() {
         for (stored, expect) in [("=r/10", 12), ("10=ar*w/10", 131_099), ("=/10", 10)] {

@@ -1,8 +1,8 @@
 //! Collations: string ordering, equality and case conversion.
 //!
-//! `compare`, `hash` and `key` order by code point only. Under a [`Collator`] they are given the *collated form* of a
-//! value, in which each string is replaced by its sort key. `C` and `C.UTF-8` have no collator and need no such
-//! conversion.
+//! The modules `compare`, `hash` and `key` order by code point only. Under a [`Collator`] they are given the *collated
+//! form* of a value, in which each string is replaced by its sort key. `C` and `C.UTF-8` have no collator and need no
+//! such conversion.
 
 mod case;
 mod collator;
@@ -34,7 +34,8 @@ const BUILTIN_PROVIDER_VERSION: &str = "1";
 pub const DEFAULT_OID: Oid = 100;
 /// `pg_collation.oid` of `"C"`.
 pub const C_OID: Oid = 950;
-/// `pg_collation.oid` of the built-in collations of `libc` that have a language: `"en_US.utf8"` and `"en_US"`.
+/// The `pg_collation.oid` values of `"en_US.utf8"` and `"en_US"`, the only built-in `libc` collations that sort by a
+/// language's rules.
 pub const EN_US_OIDS: [Oid; 2] = [16010, 16011];
 /// A placeholder for the collation of an expression whose inputs have conflicting collations. It is never stored.
 pub const INDETERMINATE_OID: Oid = Oid::MAX;
@@ -45,13 +46,13 @@ pub fn is_known_without_catalog(oid: Oid) -> bool {
     matches!(oid, 0 | DEFAULT_OID | C_OID | 951 | 12340)
 }
 
-/// Whether different strings may be equal under a collation. No built-in one allows that.
+/// Whether different strings may compare equal under a collation. This is false for all built-in collations.
 pub fn may_be_nondeterministic(oid: Oid) -> bool {
     !is_built_in(oid)
 }
 
-/// Whether a B-tree operator family is one of the two `_pattern_ops` families, which order by code point under every
-/// collation.
+/// Whether a B-tree operator family is `text_pattern_ops` or `bpchar_pattern_ops`, which order by code point under
+/// every collation.
 pub fn is_pattern_family(family: Oid) -> bool {
     matches!(family, 2095 | 2097)
 }
@@ -302,8 +303,8 @@ impl ValueOrder {
         self.replace_with_sort_keys(Some(env), value, &|collation| equality_collator(env, collation))
     }
 
-    /// Returns the collated form of a value, with its strings replaced by sort keys. Comparing collated forms without a
-    /// collator gives this ordering.
+    /// Returns the collated form of a value, in which each string is replaced by its sort key. Comparing collated forms
+    /// without a collator gives the same order as comparing the original values with `self`.
     #[inline]
     pub fn collated_form(self, value: &Datum) -> Cow<'_, Datum> {
         if self.collator.is_none() {
@@ -491,7 +492,8 @@ fn is_record_or_array(value: &Datum) -> bool {
     matches!(value, Datum::Record(_) | Datum::Array(_))
 }
 
-/// Returns a row's fields as its type declares them, because a stored row does not include their collations.
+/// Returns the column descriptions that a row's type declares. The row's own descriptor is not enough, because a stored
+/// row does not record its fields' collations.
 pub(crate) fn declared_desc<'r>(env: &dyn Env, record: &'r RecordValue) -> Cow<'r, TupleDesc> {
     let of_type =
         (record.type_oid != types::RECORD).then(|| env.composite_desc(record.type_oid).ok()).flatten();
@@ -512,7 +514,8 @@ impl CallContext<'_> {
             .for_component(self.env)
     }
 
-    /// Like [`CallContext::value_order`], for callers that only test equality.
+    /// Like [`CallContext::value_order`], for callers that only test equality. The result has a collator only if the
+    /// collation is nondeterministic.
     #[inline]
     pub(crate) fn value_order_for_equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
         ValueOrder { type_oid, collator: equality_collator(self.env, self.collation)? }

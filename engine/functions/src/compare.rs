@@ -151,8 +151,8 @@ pub(crate) fn cmp_enum(a: &crate::EnumValue, b: &crate::EnumValue) -> Ordering {
     }
 }
 
-/// Whether the elements of one array cannot be compared with those of the other, as can happen in the `anyarray`
-/// columns of statistics.
+/// Whether the elements of one array cannot be compared with those of the other. This can happen with the `anyarray`
+/// columns of the statistics catalogs.
 pub(crate) fn have_incomparable_elements(a: &crate::ArrayValue, b: &crate::ArrayValue) -> bool {
     let have_one_form = || match [a, b].map(|array| array.elems.iter().find(|elem| !elem.is_null())) {
         [Some(Datum::Record(_) | Datum::Array(_) | Datum::Range(_) | Datum::Multirange(_)), Some(_)] => false,
@@ -203,7 +203,7 @@ impl crate::TimeTz {
 }
 
 impl Interval {
-    /// The whole span in microseconds, months counted as 30 days.
+    /// Returns the interval's total length in microseconds, counting each month as 30 days.
     pub fn sort_key(&self) -> i128 {
         let days = i128::from(self.months) * 30 + i128::from(self.days);
         days * 86_400_000_000 + i128::from(self.usecs)
@@ -279,7 +279,7 @@ fn float_bits(value: f64) -> u64 {
 
 /// Generic comparison functions for Rust types whose ordering matches PostgreSQL's.
 pub(crate) mod generic {
-    /// The sign of a comparison, as B-tree support functions return it.
+    /// Converts an ordering to -1, 0 or 1, as B-tree support functions return it.
     pub(crate) fn sign(order: std::cmp::Ordering) -> i32 {
         order as i32
     }
@@ -353,7 +353,8 @@ pub(crate) mod generic {
 mod tests {
     use super::*;
 
-    /// The planner compares constants of every type, so no type may panic.
+    /// Checks that comparing values of a type without an ordering does not panic. The planner compares constants of
+    /// every type.
     #[test]
     fn constants_of_types_without_an_order_can_be_compared() {
         let env = crate::PlainEnv::default();

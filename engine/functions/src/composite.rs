@@ -40,8 +40,8 @@ impl ArrayValue {
         Self::with_lower_bound(elem_type, elems, 1)
     }
 
-    /// A one-dimensional array with a chosen first subscript. `oidvector` starts at 0 and keeps
-    /// its dimension even when empty, see [`ArrayValue::vector`].
+    /// Returns a one-dimensional array with the given first subscript. For `oidvector`, which starts at 0 and keeps its
+    /// dimension even when empty, see [`ArrayValue::vector`].
     pub fn with_lower_bound(elem_type: Oid, elems: Vec<Datum>, lower: i32) -> Self {
         if elems.is_empty() {
             return Self::empty(elem_type);

@@ -60,7 +60,8 @@ impl Datum {
         parts.iter_mut().try_for_each(|part| part.upgrade_composites(env))
     }
 
-    /// Returns false if the datum cannot be a value of this type. Only the common built-in types are checked.
+    /// Whether the datum could be a value of this type. Only the common built-in types are checked, and for any other
+    /// type the result is true.
     #[inline]
     pub fn may_have_type(&self, type_oid: Oid) -> bool {
         let fits = match type_oid {

@@ -9,7 +9,7 @@ use crate::timezone::Zone;
 use crate::types::{DATE, FLOAT4, FLOAT8, TIMESTAMP, TIMESTAMPTZ};
 use crate::{Datum, Env, Oid};
 
-/// Whether [`cross_type_bounds`] converts between two types.
+/// Whether [`cross_type_bounds`] can convert a value of one of these two types to search bounds of the other.
 pub fn has_cross_type_bounds(types: [Oid; 2]) -> bool {
     [&[FLOAT4, FLOAT8][..], &[DATE, TIMESTAMP, TIMESTAMPTZ]]
         .iter()

@@ -64,7 +64,7 @@ pub enum Datum {
     Enum(EnumValue),
     /// A `numeric` value.
     Numeric(Arc<Numeric>),
-    /// `text`, `varchar`, `bpchar` (blank padded), `name`, `unknown`, `cstring`, `json`, `xml`.
+    /// A value of `text`, `varchar`, `bpchar` (blank padded), `name`, `unknown`, `cstring`, `json` or `xml`.
     Text(Arc<str>),
     /// A `bytea` value.
     Bytea(Arc<[u8]>),
@@ -90,7 +90,7 @@ pub enum Datum {
     Multirange(Arc<RangeValue>),
     /// A value of an extension's base type.
     Extension {
-        /// How many leading bytes decide order, equality and hash.
+        /// The number of leading bytes of the value that determine its order, equality and hash.
         key_bytes: u32,
         /// The value in its type's own layout.
         bytes: Arc<[u8]>,
@@ -257,7 +257,7 @@ impl Datum {
     /// datums is counted for each of them.
     #[inline]
     pub fn payload_bytes(&self) -> usize {
-        /// The overhead of the reference counts and the allocator.
+        /// The extra bytes that each `Arc` allocation takes, for its reference counts and the allocator's bookkeeping.
         const ARC_OVERHEAD_BYTES: usize = 24;
         match self {
             Datum::Numeric(value) => ARC_OVERHEAD_BYTES + size_of::<Numeric>() + value.heap_bytes(),

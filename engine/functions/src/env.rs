@@ -369,7 +369,8 @@ pub trait Env {
         Ok(false)
     }
 
-    /// Returns `self` for downcasting, for functions in the crate that implements this trait.
+    /// Returns `self` as `Any`, so that SQL functions in the crate that implements this trait can downcast to their
+    /// concrete environment.
     fn as_any(&self) -> &dyn Any;
 
     /// Calls a function that needs more access to the session than [`Env::as_any`] gives. Such functions are defined in
@@ -423,7 +424,7 @@ pub struct CallContext<'a> {
 }
 
 impl<'a> CallContext<'a> {
-    /// A context without type information, for plain functions.
+    /// Creates a context without argument or result types, for functions that do not need them.
     pub fn new(env: &'a dyn Env) -> Self {
         CallContext {
             env,
@@ -436,7 +437,7 @@ impl<'a> CallContext<'a> {
         }
     }
 
-    /// The same context with the resolved types of a call.
+    /// Returns this context with the call's actual argument and result types filled in.
     pub fn with_types(mut self, arg_types: &'a [Oid], result_type: Oid) -> Self {
         self.arg_types = arg_types;
         self.result_type = result_type;

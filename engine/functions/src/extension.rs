@@ -34,11 +34,13 @@ pub enum ExtensionSymbol {
     Window(WindowFn),
     /// A type's input function, together with the type's definition.
     Input(ScalarFn, &'static ExtensionType),
-    /// The first support function of a GiST, SP-GiST or BRIN operator class, which represents the whole class.
+    /// Support function 1 of a GiST, SP-GiST or BRIN operator class. Its symbol resolves to the implementation of the
+    /// whole class.
     Gist(&'static dyn GistClass),
-    /// The second support function of a GIN operator class, which represents the whole class.
+    /// Support function 2 of a GIN operator class. Its symbol resolves to the implementation of the whole class.
     Gin(&'static dyn GinClass),
-    /// The first support function of an HNSW or IVFFlat operator class, which represents the whole class.
+    /// Support function 1 of an HNSW or IVFFlat operator class. Its symbol resolves to the implementation of the whole
+    /// class.
     Vector(&'static VectorClass),
     /// A type's statistics function for ANALYZE (`typanalyze`).
     Analyze(AnalyzeFn),
@@ -69,18 +71,19 @@ pub struct VectorFormat {
     pub encode: fn(&Datum) -> PgResult<Vec<u8>>,
     /// The maximum number of dimensions that an indexed column may be declared with.
     pub max_dimensions: i32,
-    /// Rejects an encoded value that is too large for an index, even though its column's declared type is allowed.
+    /// Rejects an encoded value that is too large for an index. A value can be too large even if its column's declared
+    /// type may be indexed.
     pub check_size: fn(&[u8]) -> PgResult<()>,
     /// Conversions to and from coordinates, which IVFFlat needs in order to average values.
     pub coordinates: Option<CoordinateCodec>,
 }
 
-/// Conversions between encoded values and points given by their coordinates.
+/// Conversions between an extension's encoded vector values and their coordinates as floats.
 #[derive(Clone, Copy, Debug)]
 pub struct CoordinateCodec {
     /// Returns the coordinates of an encoded value.
     pub decode: fn(&[u8]) -> Vec<f32>,
-    /// Returns the encoded value nearest to the given coordinates.
+    /// Encodes the vector with the given coordinates, rounded to the nearest value that the type can represent.
     pub encode: fn(&[f32]) -> Vec<u8>,
 }
 

@@ -116,7 +116,7 @@ fn scan_decimal(bytes: &[u8]) -> Option<usize> {
     Some(end + exponent_len(&bytes[end..], b'e'))
 }
 
-/// Length of an exponent with at least one digit, or 0.
+/// Returns the length of the exponent at the start of `bytes`, or 0 if there is no exponent with at least one digit.
 fn exponent_len(bytes: &[u8], letter: u8) -> usize {
     if bytes.first().map(u8::to_ascii_lowercase) != Some(letter) {
         return 0;
@@ -126,8 +126,8 @@ fn exponent_len(bytes: &[u8], letter: u8) -> usize {
     if digits == 0 { 0 } else { 1 + sign + digits }
 }
 
-/// Hexadecimal digits with an optional binary exponent, after `0x`. Bits beyond 120 are folded
-/// into a sticky bit, which is all that rounding needs.
+/// Scans the part of a hexadecimal float after `0x`: digits and an optional binary exponent. Only the first 120 bits
+/// are kept. The rest are reduced to one bit that says whether any was set, which is all that rounding needs.
 fn scan_hex(bytes: &[u8]) -> Option<(Literal<'static>, usize)> {
     let (mut mantissa, mut exponent, mut at) = (0u128, 0i64, 0usize);
     let (mut seen_point, mut seen_digit) = (false, false);
@@ -190,7 +190,8 @@ fn out_of_range_error(number: &str, type_name: &str) -> PgError {
     )
 }
 
-/// The parser shared by `float4` and `float8`. `decimal` converts digits in Rust's syntax.
+/// The parser shared by `float4` and `float8`. The callback `decimal` parses a decimal literal that is valid in Rust's
+/// float syntax.
 fn parse_float<F: Copy + PartialEq + Into<f64>>(
     text: &str,
     type_name: &str,
@@ -297,8 +298,8 @@ fn write_special(value: f64, out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// Prints digits as PostgreSQL does: fixed notation for exponents from -4 to below
-/// `fixed_limit`, otherwise scientific with at least two exponent digits.
+/// Prints a decimal number as PostgreSQL does: in fixed notation if its exponent is at least -4 and less than
+/// `fixed_limit`, and otherwise in scientific notation with at least two exponent digits.
 fn write_scientific(number: &Decimal, fixed_limit: i32, out: &mut Vec<u8>) {
     let digits = &number.digits[..number.len];
     let exponent = number.exponent;

@@ -152,7 +152,8 @@ impl<'a> GeometryParser<'a> {
         Ok(Point { x, y })
     }
 
-    /// Parses `count` points enclosed in brackets, parentheses or nothing. Also returns whether they were in brackets.
+    /// Parses `count` points enclosed in square brackets, parentheses or nothing. Also returns whether they were in
+    /// square brackets, which mark an open path.
     fn parse_points(&mut self, count: usize, may_be_open: bool) -> PgResult<(bool, Vec<Point>)> {
         self.skip_spaces();
         let mut depth = 0;

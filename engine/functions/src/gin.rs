@@ -14,7 +14,7 @@ use std::fmt::Debug;
 
 /// A GIN operator class.
 pub trait GinClass: Debug + Send + Sync {
-    /// Appends the keys of a value that is not NULL: any bytes, in any order, duplicates allowed.
+    /// Appends the GIN keys of a non-NULL value. The keys may be any bytes, in any order, and may repeat.
     ///
     /// # Errors
     /// `XX000` for a value of another type.
@@ -73,7 +73,7 @@ impl GinQuery {
     }
 }
 
-/// The class whose second support function, `extractValue`, has this C symbol.
+/// Returns the GIN operator class whose `extractValue` function (support function 2) has this C symbol.
 pub fn gin_class(symbol: &str) -> Option<&'static dyn GinClass> {
     match symbol {
         "ginarrayextract" => Some(&array::ArrayOps),

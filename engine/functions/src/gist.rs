@@ -25,8 +25,8 @@ pub type Penalty = (f64, f64);
 /// Maps a key to its position on a space-filling curve.
 pub type SpaceFillingCurveFn = fn(&[u8]) -> u64;
 
-/// The strategy number of a nearest-neighbour search. A class with several distance operators numbers them starting
-/// from this.
+/// The strategy number of a nearest-neighbour search. An operator class with several distance operators numbers them
+/// consecutively, starting from this one.
 pub const DISTANCE_STRATEGY: i16 = 15;
 
 /// A GiST operator class.
@@ -82,7 +82,8 @@ pub trait GistClass: Debug + Send + Sync {
         None
     }
 
-    /// Returns a variant of the class with signatures of the given length, if its keys are signatures.
+    /// Returns a variant of this operator class whose bit signatures are `bytes` long (the `siglen` option). Returns
+    /// `None` if its keys are not bit signatures.
     fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
         let _ = bytes;
         None

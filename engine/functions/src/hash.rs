@@ -23,7 +23,8 @@ pub(crate) enum HashWidth {
 }
 
 impl HashWidth {
-    /// Returns the seed, or 0 for a 32-bit hash. Special values such as a zero float or a NaN numeric hash to this.
+    /// Returns the seed, or 0 for a 32-bit hash. Some special values, such as a zero float or a NaN numeric, use the
+    /// seed itself as their hash.
     pub(crate) fn seed(self) -> u64 {
         match self {
             HashWidth::Bits32 => 0,
@@ -43,7 +44,7 @@ struct HashContext<'a> {
 struct Lookup3State(u32, u32, u32);
 
 impl Lookup3State {
-    /// The initial state for a length, with the seed mixed in.
+    /// Returns the initial hash state for an input of `len` bytes, with the seed mixed in.
     fn new(len: usize, width: HashWidth) -> Self {
         let start = 0x9E37_79B9_u32.wrapping_add(len as u32).wrapping_add(3_923_095);
         let mut words = Lookup3State(start, start, start);
@@ -122,7 +123,8 @@ pub(crate) fn hash_i64(value: i64, width: HashWidth) -> u64 {
     hash_u32(low ^ if value >= 0 { high } else { !high }, width)
 }
 
-/// Hashes up to four words as their bytes. Used for example by TABLESAMPLE methods to choose blocks and rows.
+/// Hashes up to four 32-bit words, with the same result as hashing their bytes. Used for example by TABLESAMPLE methods
+/// to choose blocks and rows.
 pub fn hash_words(words: &[u32]) -> u32 {
     let mut bytes = [0; 16];
     let length = words.len() * 4;

@@ -156,8 +156,8 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
     Ok(())
 }
 
-/// Reserves memory for parsing an input. A string type needs one copy of the input, and other types need a multiple of
-/// it.
+/// Reserves memory for parsing a value's input. A string type needs room for one copy of the input, and other types for
+/// several.
 #[inline]
 fn reserve_for_input(type_oid: Oid, bytes: usize) -> PgResult<()> {
     match type_oid {
@@ -178,8 +178,8 @@ fn is_sent_as_text(type_oid: Oid) -> bool {
     )
 }
 
-/// Rejects the binary forms of `tsvector` and `tsquery` if the client encoding needs conversion, because they mix text
-/// with binary numbers.
+/// Rejects the binary forms of `tsvector` and `tsquery` if the client encoding needs conversion. Those forms mix text
+/// with binary numbers, so they cannot be converted as a whole.
 #[inline]
 fn check_binary_encoding_support(type_oid: Oid, env: &dyn Env) -> PgResult<()> {
     if matches!(type_oid, types::TSVECTOR | types::TSQUERY)
@@ -213,7 +213,8 @@ pub fn output_text<'a>(datum: &'a Datum, type_oid: Oid, env: &dyn Env) -> PgResu
     into_string(out).map(Cow::Owned)
 }
 
-/// Whether a type's text and binary forms are the bytes of its string, in the client's encoding.
+/// Whether both the text form and the binary form of a type are simply the bytes of its string value, in the client's
+/// encoding.
 #[inline]
 pub fn is_raw_string_type(type_oid: Oid) -> bool {
     matches!(type_oid, types::TEXT | types::VARCHAR | types::BPCHAR | types::NAME | types::JSON)

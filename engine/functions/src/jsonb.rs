@@ -367,7 +367,7 @@ fn hash_container_start(state: &mut u64, flag: u32, width: HashWidth) {
     *state ^= high | u64::from(flag);
 }
 
-/// Mixes a scalar's hash into a hash: both halves are rotated by one bit each.
+/// Mixes a scalar's hash into the running hash `state`, after rotating each 32-bit half of `state` left by one bit.
 fn hash_combine_scalar(state: &mut u64, hash: u64, width: HashWidth) {
     let low = u64::from((*state as u32).rotate_left(1));
     let high = u64::from(((*state >> 32) as u32).rotate_left(1)) << 32;

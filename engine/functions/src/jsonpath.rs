@@ -27,7 +27,7 @@ pub struct JsonPath {
     pub(crate) expr: StepChain,
 }
 
-/// An operand followed by its accessors. It is never empty.
+/// A `jsonpath` expression: an operand followed by its accessors, as in `$.a[0]`. It is never empty.
 #[derive(Clone, Debug)]
 pub(crate) struct StepChain(pub(crate) Vec<Step>);
 
@@ -228,7 +228,8 @@ impl std::fmt::Display for JsonPath {
     }
 }
 
-/// Writes an operand. With `parentheses`, an operator expression is parenthesized.
+/// Writes the text of a `jsonpath` expression. If `parentheses` is set and the expression applies an operator, it is
+/// enclosed in parentheses.
 #[recursive::recursive]
 fn write_chain(chain: &StepChain, parentheses: bool, out: &mut String) {
     for (at, step) in chain.0.iter().enumerate() {

@@ -18,7 +18,8 @@ const NULL_FIRST_MARKER: u8 = 0x00;
 const NOT_NULL_MARKER: u8 = 0x01;
 const NULL_LAST_MARKER: u8 = 0x02;
 
-/// Ends an array's elements; sorts before any element's marker.
+/// The byte that follows an array's last element in an index key. It sorts before the marker byte that starts any
+/// element.
 const ARRAY_END_MARKER: u8 = 0x00;
 const ELEMENT_MARKER: u8 = 0x01;
 const NULL_ELEMENT_MARKER: u8 = 0x02;
@@ -233,7 +234,8 @@ fn encode_text(type_oid: Oid, value: &str, out: &mut Vec<u8>) -> PgResult<()> {
     Ok(())
 }
 
-/// Encodes arbitrary bytes. Each zero byte is followed by 0xFF, and two zero bytes terminate the value.
+/// Appends arbitrary bytes to a key. Each zero byte is escaped by a following 0xFF, and two zero bytes terminate the
+/// value.
 pub(crate) fn encode_bytes(mut value: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr::memchr(0, value) {
         out.extend_from_slice(&value[..=at]);

@@ -1,4 +1,4 @@
-//! Locale data for `lc_time`, `lc_numeric` and `lc_monetary`. The data is compiled in, so all members of a cluster
+//! Locale data for `lc_time`, `lc_numeric` and `lc_monetary`. The data is compiled in, so all instances in a cluster
 //! format values identically.
 
 use pure_rust_locales::locale_match;
@@ -100,8 +100,8 @@ impl Locale {
         if (0..=10).contains(&digits) { digits as u32 } else { 2 }
     }
 
-    /// Returns the format of amounts of money. As in PostgreSQL, all digit groups have the size of the first, and the
-    /// decimal point must be a single byte.
+    /// Returns the format of amounts of money. As in PostgreSQL, all groups of digits are as long as the locale's first
+    /// group, and the decimal point must be a single byte.
     pub(crate) fn money_format(self) -> MoneyFormat {
         let point: &str = locale_match!(self.0 => LC_MONETARY::MON_DECIMAL_POINT);
         let decimal_point = if let [byte] = point.as_bytes() { char::from(*byte) } else { '.' };

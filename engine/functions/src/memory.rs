@@ -1,4 +1,4 @@
-//! Keeping values within the server's memory limit (`docs/limits.md`).
+//! Checks that keep the memory used by values within the server's memory limit (`docs/limits.md`).
 
 pub use redoubt_interrupts::memory::*;
 

@@ -255,7 +255,7 @@ impl Numeric {
         self.strip_zero_digits();
     }
 
-    /// Adds one to the digit before position `end`, carrying as far as needed.
+    /// Adds one to the base-10000 digit at index `end - 1`, carrying as far as needed.
     fn increment(&mut self, end: usize) {
         for digit in self.digits[..end].iter_mut().rev() {
             if i32::from(*digit) + 1 < BASE {
@@ -422,8 +422,8 @@ impl Hash for Numeric {
 }
 
 impl Numeric {
-    /// Returns the number as an integer count of `10^-scale`, together with `scale`, its display scale. Returns `None`
-    /// if either is too large.
+    /// Returns `(units, scale)` such that the number equals `units * 10^-scale` and `scale` is its display scale.
+    /// Returns `None` if either would be too large.
     pub(crate) fn to_scaled_integer(&self) -> Option<(i128, i32)> {
         let last_weight = self.weight - self.digits.len() as i32 + 1;
         if !(0..=24).contains(&self.dscale) || self.digits.len() > 6 || self.weight > 5 || last_weight < -6 {

@@ -65,8 +65,8 @@ impl Bound {
         }
     }
 
-    /// Returns the same bound with inclusive and exclusive swapped. That is the bound of the adjacent range on the
-    /// other side.
+    /// Returns the same bound with inclusive and exclusive swapped. The result is the bound that an adjacent range has
+    /// at this point.
     fn toggle_inclusive(&self) -> Bound {
         match self {
             Bound::Infinite => Bound::Infinite,
@@ -95,7 +95,8 @@ pub struct RangeValue {
     /// The collator of the range type. It is stored in the value because keys and comparisons are computed without the
     /// catalog.
     pub collator: Option<&'static Collator>,
-    /// The spans in ascending order, with no two overlapping or adjacent. A range has at most one.
+    /// The intervals that make up the value, in ascending order, with no two overlapping or adjacent. A range has at
+    /// most one, and a multirange any number.
     pub spans: SmallVec<[Span; 1]>,
 }
 
@@ -309,7 +310,8 @@ pub(crate) fn canonical_span(
     Ok((!is_empty).then_some(Span { lower, upper }))
 }
 
-/// Returns the successor of a value of a discrete type, and true. An infinity is returned unchanged, with false.
+/// Returns the next value of a discrete type, and whether the value was advanced. An infinity has no successor, and is
+/// returned unchanged with false.
 fn successor(value: Datum) -> PgResult<(Datum, bool)> {
     Ok(match value {
         Datum::Int4(value) => {
@@ -367,7 +369,8 @@ impl RangeValue {
         spans.map(|span| size_of::<Span>() + bound(&span.lower) + bound(&span.upper)).sum()
     }
 
-    /// Appends a memory-comparable key: each span after a marker byte, and a lower marker byte at the end.
+    /// Appends a key whose byte order matches the order of ranges. Each span is preceded by a marker byte, and a
+    /// smaller marker byte ends the key.
     ///
     /// # Errors
     /// `42883` when the bounds' type has no order.
@@ -382,7 +385,7 @@ impl RangeValue {
     }
 }
 
-/// Appends the memory-comparable encoding of a bound position.
+/// Appends an encoding of a range bound's position whose byte order matches the order of the positions.
 pub(crate) fn encode_position(
     place: BoundPosition<'_>,
     order: ValueOrder,
@@ -409,7 +412,7 @@ pub(crate) fn hash<H: std::hash::Hasher>(value: &RangeValue, state: &mut H) {
     }
 }
 
-/// The range type of a call's result, and how its bounds compare.
+/// Returns the range type of a call's result, and the ordering of that type's bounds.
 pub(crate) fn result_range_type(ctx: &CallContext<'_>) -> PgResult<(RangeType, ValueOrder)> {
     RangeValue::lookup_type(ctx.result_type, ctx.env)
 }
@@ -423,7 +426,7 @@ mod tests {
         io::input(type_oid, -1, text, &PlainEnv::default()).unwrap()
     }
 
-    /// Order, equality, hashes and index keys of ranges must agree.
+    /// Checks that the ordering, equality, hashes and index keys of ranges agree.
     #[test]
     fn keys_are_in_the_order_of_values() {
         let ordered = [

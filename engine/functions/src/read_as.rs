@@ -1,6 +1,6 @@
 //! Conversion of stored values that predate their column's type. For some type changes, ALTER COLUMN TYPE does not
-//! rewrite the table, so values keep the tag of the old type. Code that builds datums from a table's row must convert
-//! them.
+//! rewrite the table, so stored values remain marked as the old type. Code that builds datums from a table's row must
+//! convert such values.
 
 use crate::Datum;
 use crate::extension::CtypeRules;
@@ -10,11 +10,11 @@ use redoubt_error::PgResult;
 /// the column's current type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadConversion {
-    /// A `timestamp` column that may contain stored `timestamptz` values.
+    /// A `timestamp` column whose older rows may still store `timestamptz` values.
     Timestamp,
-    /// A `timestamptz` column that may contain stored `timestamp` values, which are taken as UTC.
+    /// A `timestamptz` column whose older rows may still store `timestamp` values. Those values are read as UTC.
     TimestampTz,
-    /// A `citext` column that may contain stored `text` values.
+    /// A `citext` column whose older rows may still store `text` values.
     Citext(CtypeRules),
 }
 
@@ -36,7 +36,8 @@ impl ReadConversion {
 }
 
 impl Datum {
-    /// Builds a `citext`. Its key is the lower-cased text, followed by the original text if that differs.
+    /// Builds a `citext`. It stores the lower-cased text, which is the key used in comparisons, followed by the
+    /// original text if that differs.
     ///
     /// # Errors
     /// Fails if the value exceeds the maximum size.

@@ -71,8 +71,8 @@ fn input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<u32> {
 }
 
 fn lookup_by_name(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<Option<u32>> {
-    /// The number of copies of a name to reserve memory for: it is copied for the parser, and into an error, the log
-    /// and the message to the client.
+    /// The number of copies of an object name to reserve memory for. The name is copied for the parser, and may be
+    /// copied into an error, the server log and the message to the client.
     const NAME_COPIES_TO_RESERVE: usize = 8;
     crate::memory::check_allocation(NAME_COPIES_TO_RESERVE * text.len())?;
     env.reg_lookup(kind, text)

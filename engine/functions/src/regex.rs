@@ -66,10 +66,11 @@ pub(crate) struct Regex {
     tree: Tree,
     /// The approximate memory used by the expression and its pattern, before any search.
     memory_bytes: usize,
-    /// The `regex-automata` search that finds whether and where a match starts. It cannot be interrupted, and treats
-    /// lookaround as always satisfied.
+    /// The `regex-automata` matcher that finds whether and where a match starts. It cannot be interrupted, and it
+    /// treats lookahead and lookbehind constraints as always satisfied.
     fast_search: meta::Regex,
-    /// The maximum length of a text that is passed to `fast_search`.
+    /// The maximum length of a text that is searched with the uninterruptible `fast_search`. Longer texts use the
+    /// interruptible search.
     max_fast_search_bytes: usize,
     /// The interruptible search used for long texts, built on first use. It is `None` if the pattern is a list of words
     /// that is too large for an automaton. `fast_search` matches such a list in one pass.
@@ -101,7 +102,8 @@ pub fn regex_is_match(pattern: &str, text: &str) -> PgResult<bool> {
     compile(pattern, Flags::DEFAULT, None)?.is_match(text)
 }
 
-/// Compiles an expression, or takes it from this thread's cache or from that of `env`'s statement.
+/// Compiles a regular expression, or reuses a compiled one from this thread's cache or from the current statement's
+/// cache in `env`.
 ///
 /// # Errors
 /// `2201B` for malformed or too large expressions, `0A000` for syntax that is not supported.
@@ -167,7 +169,7 @@ impl Regex {
         })
     }
 
-    /// Where the leftmost match of the automaton starts, at or after a byte offset.
+    /// Returns where the automaton's leftmost match starts, searching from the byte offset `from`.
     fn leftmost_match_start(&self, text: &str, from: usize) -> PgResult<Option<usize>> {
         let make =
             || InterruptibleSearch::new(&to_hir(&self.tree, self.tree.root, false)).ok().map(RefCell::new);
@@ -250,7 +252,8 @@ impl Regex {
         Ok(None)
     }
 
-    /// Returns the automaton for a node, or for the parts of a sequence starting at index `skip`.
+    /// Returns the automaton for a syntax tree node. If the node is a concatenation, its first `skip` parts are left
+    /// out.
     fn automaton(&self, id: NodeId, skip: usize) -> PgResult<Rc<Automaton>> {
         if let Some(known) = self.automata.borrow().get(&(id, skip)) {
             return Ok(known.clone());

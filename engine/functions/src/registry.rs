@@ -99,7 +99,8 @@ pub fn builtin(prosrc: &str) -> Option<ScalarFn> {
     })
 }
 
-/// Returns a symbol for a built-in function. There may be several, because the compiler merges identical functions.
+/// Returns a `pg_proc.prosrc` symbol for a built-in function. One function pointer may have several symbols, because
+/// the compiler merges identical functions.
 pub(crate) fn builtin_symbol(function: ScalarFn) -> Option<&'static str> {
     let mut all = FUNCTION_TABLES.iter().copied().flatten();
     all.find(|(_, known)| std::ptr::fn_addr_eq(*known, function)).map(|(name, _)| *name)

@@ -113,7 +113,7 @@ fn unnest(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new((0..array.elems.len()).map(move |at| Ok(array.elems[at].clone()))))
 }
 
-/// `string_to_table`. Not strict: a NULL text gives no rows.
+/// `string_to_table`. It is not strict. A NULL text gives no rows.
 fn text_to_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let Some(text) = arg::<Option<&str>>(args, 0)? else { return Ok(Box::new(std::iter::empty())) };
     let null_text = if args.len() > 2 { arg::<Option<&str>>(args, 2)? } else { None };

@@ -40,15 +40,15 @@ pub const TABLE_FN_NAME: &str = "json_table";
 
 /// The values of [`PathClause::kind`].
 pub mod kind {
-    /// The clause kind of JSON_EXISTS, and of an EXISTS column of JSON_TABLE.
+    /// The `kind` value that identifies a JSON_EXISTS call or an EXISTS column of JSON_TABLE.
     pub const JSON_EXISTS: &str = "JSON_EXISTS";
-    /// The clause kind of JSON_QUERY, and of a formatted column of JSON_TABLE.
+    /// The `kind` value that identifies a JSON_QUERY call or a FORMAT JSON column of JSON_TABLE.
     pub const JSON_QUERY: &str = "JSON_QUERY";
-    /// The clause kind of JSON_VALUE, and of a scalar column of JSON_TABLE.
+    /// The `kind` value that identifies a JSON_VALUE call or a scalar column of JSON_TABLE.
     pub const JSON_VALUE: &str = "JSON_VALUE";
-    /// The clause kind of a FOR ORDINALITY column of JSON_TABLE.
+    /// The `kind` value that identifies a FOR ORDINALITY column of JSON_TABLE.
     pub const FOR_ORDINALITY: &str = "ORDINALITY";
-    /// The clause kind of a JSON_TABLE path whose items become rows.
+    /// The `kind` value that identifies a JSON_TABLE path whose items become rows.
     pub const ROW_PATH: &str = "ROWS";
 }
 
@@ -94,7 +94,8 @@ pub struct JsonQueryArgs<T> {
 }
 
 impl<T> JsonQueryArgs<T> {
-    /// Flattens the arguments into call order. `count`, the number of clauses, comes first.
+    /// Flattens the arguments into the list that the function call takes. The list starts with `count`, the number of
+    /// path clauses.
     pub fn into_list(self, count: T) -> Vec<T> {
         let mut list = vec![count, self.document];
         for clause in self.clauses {
@@ -128,7 +129,8 @@ impl<T> JsonQueryArgs<T> {
 }
 
 impl<'a, T> JsonQueryArgs<&'a T> {
-    /// Parses a flat argument list. It is the reverse of [`JsonQueryArgs::into_list`].
+    /// Builds the arguments from a flat list that holds `count` path clauses. This is the inverse of
+    /// [`JsonQueryArgs::into_list`].
     pub fn from_list(list: &'a [T], count: i32) -> Self {
         let (clauses, passing) = list[2..].split_at(count as usize * ARGS_PER_CLAUSE);
         let clause = |args: &'a [T; ARGS_PER_CLAUSE]| {

@@ -75,7 +75,7 @@ pub fn truncate_name(text: &str) -> &str {
     &text[..text.floor_char_boundary(NAME_MAX_BYTES)]
 }
 
-/// Byte offset of the character at `index`, if the string has more characters than that.
+/// Returns the byte offset of the character at the zero-based `index`, or `None` if the string has no such character.
 fn nth_char_offset(text: &str, index: usize) -> Option<usize> {
     if text.len() <= index {
         return None;
@@ -141,8 +141,8 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
 /// Checks that a value does not exceed one gigabyte, as in PostgreSQL. `bytes` includes the length word.
 ///
 /// # Errors
-/// `XX000`, with the message of PostgreSQL's allocator. Also fails if the statement uses much memory and has a pending
-/// interrupt.
+/// `XX000`, with the message of PostgreSQL's allocator. If the statement is using a lot of memory, also checks for
+/// interrupts and fails if one is pending.
 pub fn check_value_size(bytes: usize) -> PgResult<()> {
     const MAX_ALLOCATION_BYTES: usize = 0x3FFF_FFFF;
     if bytes > MAX_ALLOCATION_BYTES {

@@ -60,7 +60,7 @@ impl Zone {
     /// (`EST5EDT,M3.2.0,M11.1.0`). Loaded zones are cached for the life of the process.
     pub fn load(name: &str) -> Option<Arc<Zone>> {
         static ZONE_CACHE: LazyLock<Mutex<FxHashMap<String, Arc<Zone>>>> = LazyLock::new(Mutex::default);
-        /// The maximum number of zones in the cache. Further ones are not cached.
+        /// The maximum number of time zones in the cache. Once it is full, no more zones are added.
         const MAX_CACHED_ZONES: usize = 2000;
         let key = name.to_ascii_uppercase();
         if let Some(zone) = ZONE_CACHE.lock().get(&key) {
@@ -238,8 +238,8 @@ impl Zone {
         Some(zone)
     }
 
-    /// Maps a Unix time outside the transition table into it by whole 400-year cycles. Returns the mapped time and the
-    /// shift.
+    /// Shifts a Unix time that lies outside the zone's transition table into the table's range, by whole 400-year
+    /// calendar cycles. Returns the shifted time and the shift in seconds.
     fn map_into_table(&self, unix_s: i64) -> (i64, i64) {
         let (Some((first, _)), Some((last, _))) = (self.transitions.first(), self.transitions.last()) else {
             return (unix_s, 0);
@@ -255,7 +255,8 @@ impl Zone {
         (unix_s, 0)
     }
 
-    /// Returns the number of transitions at or before a Unix time that lies within the table.
+    /// Returns the number of transitions at or before a Unix time. The time must lie within the range that the zone's
+    /// transition table covers.
     fn transition_count_at(&self, unix_s: i64) -> usize {
         self.transitions.partition_point(|(at, _)| *at <= unix_s)
     }
@@ -290,8 +291,9 @@ impl Zone {
         self.local_time_types.iter().all(|kind| kind.offset_s == first).then_some(first)
     }
 
-    /// Returns the local time type for a local time, given as if it were UTC. An ambiguous time uses the offset after
-    /// the transition, and a skipped time uses the offset before it. Either way, that gives the later UTC time.
+    /// Returns the offset, DST flag and abbreviation in effect at a local time, which is given in seconds as if it were
+    /// UTC. An ambiguous time uses the offset after the transition, and a skipped time uses the offset before it.
+    /// Either way, that gives the later UTC time.
     pub(crate) fn type_for_local_time(&self, local_s: i64) -> &LocalTimeType {
         // Offsets are less than a day, and transitions are more than two days apart.
         let Some(boundary) = self.next_transition(local_s.saturating_sub(86_400)) else {

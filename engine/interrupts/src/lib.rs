@@ -136,8 +136,8 @@ impl WorkerContext {
         WorkerContext { source: CURRENT.with_borrow(Clone::clone), account: memory::current_account() }
     }
 
-    /// Creates a context with the calling thread's memory account and a separate interrupt source. A worker cannot
-    /// share the session's source, because reporting an interrupt consumes it.
+    /// Creates a worker's context with the calling thread's memory account and a separate interrupt source. A worker
+    /// cannot share the session's source, because reporting an interrupt clears it, so only one thread would see it.
     pub fn new(source: Arc<dyn Interruptible>) -> WorkerContext {
         WorkerContext { source: Some(source), account: memory::current_account() }
     }
@@ -148,7 +148,7 @@ impl WorkerContext {
         WorkerContext { source: None, account: memory::current_account() }
     }
 
-    /// Runs a closure with the statement's interrupt source and memory account installed.
+    /// Runs a closure with the statement's interrupt source and memory account installed on the current thread.
     pub fn run<T>(&self, run: impl FnOnce() -> T) -> T {
         let heeded = || match &self.source {
             Some(source) => with_interrupts(source.clone(), run),

@@ -29,10 +29,10 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How much a statement may grow between two measurements of the process's memory. A statement that uses less never
-/// hits the limit.
+/// How much a statement's memory may grow between two measurements of the process's memory. A statement that uses less
+/// than this is never checked against the memory limit.
 pub const MEASUREMENT_STEP_BYTES: usize = 4 << 20;
-/// The number of bytes that a thread may allocate and free between two samples of its counters.
+/// The number of bytes that a thread may allocate and free between two readings of its allocation counters.
 const SAMPLE_INTERVAL_BYTES: u64 = 1 << 20;
 /// The interval between measurements of the process's memory while it is near the limit. Allocated memory only becomes
 /// resident when it is written to. The allocator's counters do not show that, so timed measurements are needed.
@@ -47,7 +47,7 @@ struct AllocationMeter {
     next_sample_bytes: Cell<u64>,
     /// The value of [`AllocationCounters::net_bytes`] up to which allocations have been charged.
     charged_net_bytes: Cell<i64>,
-    /// When to measure the process's memory next. Only set near the limit.
+    /// When to measure the process's memory next. Only set while the process is near its memory limit.
     next_measurement: Cell<Option<Instant>>,
 }
 
@@ -86,7 +86,8 @@ pub fn check_allocation(bytes: usize) -> PgResult<()> {
     if bytes < MEASUREMENT_STEP_BYTES { check() } else { sample(bytes) }
 }
 
-/// Reserves headroom before a value of this size is copied or converted without an interrupt check (see `headroom.rs`).
+/// Reserves spare machine memory before a value of this size is copied or converted without an interrupt check (see
+/// `headroom.rs`).
 ///
 /// # Errors
 /// Fails with `53200` if the machine lacks the free memory, or if the statement is canceled while waiting for it.
@@ -99,7 +100,7 @@ pub fn reserve_for_copies(bytes: usize) -> PgResult<()> {
     }
 }
 
-/// Reserves headroom for the single copy that is made when a buffer of this size is reallocated.
+/// Reserves spare machine memory for the single copy that is made when a buffer of this size is reallocated.
 ///
 /// # Errors
 /// Same as [`reserve_for_copies`].
@@ -169,8 +170,8 @@ impl Account {
         run()
     }
 
-    /// Like [`Account::run_charged`], for a client's statement or a job. Only such work can be aborted to free memory
-    /// for other statements.
+    /// Like [`Account::run_charged`], for a client's statement or a scheduled job. Only work run this way can be
+    /// aborted to free memory for other statements.
     #[inline]
     pub fn run_statement<T>(self: &Arc<Self>, run: impl FnOnce() -> T) -> T {
         struct EndStatementGuard<'a>(Option<&'a Arc<Account>>);

@@ -40,7 +40,7 @@ pub(crate) struct Builder<'a> {
     pub row_types: HashMap<usize, redoubt_functions::Oid>,
     /// The columns that the statement refers to, by range-table entry.
     pub referenced_columns: HashMap<usize, BTreeSet<i16>>,
-    /// For each member table of an inheritance tree, by range-table entry, the mapping of its columns to the parent's.
+    /// For each partition or inheritance child, by range-table entry, the mapping of its columns to the parent's.
     pub child_columns: HashMap<usize, ChildColumns>,
     /// The tables of `postgres_fdw`, by their range-table entries.
     pub remote_tables: BTreeMap<usize, std::rc::Rc<crate::foreign::RemoteTable>>,
@@ -112,19 +112,19 @@ pub(crate) struct Builder<'a> {
     pub extended_stats: RefCell<BTreeMap<usize, std::rc::Rc<[crate::extended_stats::ExtendedStats]>>>,
 }
 
-/// Maps the columns of an inheritance parent, as named in FROM, to those of one member table.
+/// Maps the columns of an inheritance parent, as named in FROM, to those of one partition or inheritance child.
 #[derive(Debug)]
 pub(crate) struct ChildColumns {
     /// The parent's range-table entry.
     pub parent: usize,
-    /// For each column of the parent, its attribute number in the member table.
+    /// For each column of the parent, its attribute number in the partition or inheritance child.
     pub attnos: Vec<i16>,
     /// The parent's columns.
     pub desc: TupleDesc,
 }
 
 impl ChildColumns {
-    /// Translates a parent's attribute number to the member table's. System columns and the whole row have the same
+    /// Translates a parent's attribute number to the child table's. System columns and the whole row have the same
     /// number in both.
     pub(crate) fn child_attno(&self, attno: i16) -> Option<i16> {
         if attno <= 0 {
@@ -133,7 +133,7 @@ impl ChildColumns {
         self.attnos.get(attno as usize - 1).copied().filter(|attno| *attno > 0)
     }
 
-    /// Translates the member table's attribute number to the parent's. Returns `None` for a column that the parent
+    /// Translates the child table's attribute number to the parent's. Returns `None` for a column that the parent
     /// lacks.
     pub(crate) fn parent_attno(&self, attno: i16) -> Option<i16> {
         if attno <= 0 {
@@ -167,7 +167,8 @@ pub(crate) struct CteState {
 pub(crate) struct CorrelatedCte {
     /// The definition of the WITH query, as it was just after its range-table entries were renumbered.
     pub definition: Cte,
-    /// The positions that the query's range-table entries had before any subquery was pulled up.
+    /// Each of the query's range-table entries, with the index that it had in its own level's range table before any
+    /// subquery was pulled up.
     pub original_positions: Vec<(usize, usize)>,
     /// One entry per plan made so far: the expressions substituted for the outer columns, and the number of the
     /// resulting CTE plan.
@@ -282,8 +283,8 @@ impl<'a> Builder<'a> {
         slot
     }
 
-    /// Returns the slot of a column, which the scan of the range-table entry fills. The member tables of an inheritance
-    /// tree share their parent's slots.
+    /// Returns the slot of a column, which the scan of the range-table entry fills. Partitions and inheritance children
+    /// share their parent's slots.
     pub(crate) fn column_slot(&mut self, mut range: usize, mut attno: i16) -> Slot {
         if let Some(columns) = self.child_columns.get(&range)
             && let Some(shared) = columns.parent_attno(attno)
@@ -314,7 +315,8 @@ impl<'a> Builder<'a> {
         range
     }
 
-    /// Returns a `Var` for one value of a computed range-table entry. `index` counts from 0.
+    /// Returns a `Var` for one column of a synthetic range-table entry that holds values computed by a lower node.
+    /// `index` counts from 0.
     pub(crate) fn computed_var(&self, range: usize, index: usize) -> Expr {
         column_var(range, index as i16 + 1, self.ranges[range].column_types[index])
     }

@@ -20,7 +20,7 @@ use redoubt_error::{PgError, PgResult};
 pub(crate) struct EnclosingLevel {
     /// The number of the level's first range-table entry.
     first_range: usize,
-    /// How references to each of the level's WITH queries are replaced.
+    /// For each WITH query of this query level, what references to it are replaced with.
     ctes: Vec<CteUse>,
     /// The `EvaluationId` that all window functions of this query level share.
     identity: EvaluationId,
@@ -40,7 +40,8 @@ enum CteUse {
 }
 
 impl Builder<'_> {
-    /// Renumbers a whole statement and records which columns it uses.
+    /// Renumbers the range-table entries of all query levels of a statement into one flat range table, and records
+    /// which columns the statement uses.
     pub(crate) fn flatten_statement(&mut self, query: &mut Query) -> PgResult<()> {
         self.flatten(query, &mut Vec::new())?;
         self.record_referenced_columns(query);
@@ -366,7 +367,8 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     Ok(simple && (wanted || computed_outside))
 }
 
-/// Whether a query reads another WITH query. Inlining nested WITH queries would grow the statement exponentially.
+/// Whether a WITH query reads another WITH query. This is checked because inlining nested WITH queries would grow the
+/// statement exponentially.
 pub(crate) fn reads_ctes(query: &mut Query) -> bool {
     any_query_level(query, |query| query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { .. })))
 }

@@ -82,7 +82,7 @@ pub struct RemoteColumn {
     pub range: usize,
     /// The column's position in its range-table entry, counted from 0.
     pub index: usize,
-    /// The destination slot, unless [`ForeignScan::table`] gives it.
+    /// The slot that receives the column's value. `None` if the slot is taken from [`ForeignScan::table`] instead.
     pub slot: Option<Slot>,
 }
 

@@ -25,7 +25,8 @@ pub enum JoinType {
 }
 
 impl JoinType {
-    /// Whether DataFusion builds a hash join's table from the outer side. The plan does not record this.
+    /// Whether DataFusion builds a hash join's table from the outer side. The plan does not record the build side, so
+    /// it is derived from the join type and the row estimates.
     pub fn hashes_outer_side(self, outer_rows: f64, inner_rows: f64) -> bool {
         matches!(self, JoinType::Semi | JoinType::Anti) && outer_rows < inner_rows
     }

@@ -41,7 +41,7 @@ pub struct RelationSize {
 /// the function.
 pub type SupportFunction = (ScalarFn, Oid);
 
-/// A member table of an inheritance tree, or a partition.
+/// One table of an inheritance tree, or a partition.
 #[derive(Clone, Debug)]
 pub struct MemberTable {
     /// `pg_class.oid`.
@@ -277,7 +277,8 @@ pub struct ForeignKey {
     pub referenced_name: Arc<str>,
     /// The referenced table's schema name.
     pub referenced_schema: Arc<str>,
-    /// Whether the referenced table is partitioned, in which case `index` has no entries.
+    /// Whether the referenced table is partitioned, in which case `index` is a partitioned index and stores no entries
+    /// itself.
     pub referenced_is_partitioned: bool,
     /// The referenced columns.
     pub referenced_columns: Vec<i16>,

@@ -75,10 +75,10 @@ pub struct ModifyTable {
     pub returning_system_columns: Vec<(i16, Slot)>,
     /// Whether the modified rows are counted for the command tag. False inside a WITH query.
     pub sets_command_tag: bool,
-    /// How a row is rechecked after a concurrent update. Empty for the members of an inheritance tree, which use their
-    /// parent node's.
+    /// How a row is rechecked after a concurrent update. Empty for a child table of an inheritance tree, which uses the
+    /// recheck of its parent's node.
     pub recheck: Recheck,
-    /// The member tables, if the target is an inheritance tree or a partitioned table.
+    /// The partitions or inheritance children to modify, if the target is a partitioned table or an inheritance tree.
     pub target_tree: Option<Box<TargetTree>>,
     /// For a member table of an inheritance tree, the slot and type of each column of the row, for error messages. They
     /// are in the column order of the table that the statement names. Empty for a standalone table.
@@ -103,7 +103,7 @@ impl ModifyTable {
 /// The value slots from which RETURNING reads OLD, NEW and `merge_action()`.
 #[derive(Debug, Default)]
 pub struct ReturningSlots {
-    /// The slots of OLD, by the attribute numbers of the node's own table.
+    /// The slots from which RETURNING reads OLD, by attribute number in the table that this node modifies.
     pub old: Vec<(i16, Slot)>,
     /// The slot copies that fill RETURNING's NEW, as (slot of the modified row, slot of NEW).
     pub new: Vec<(Slot, Slot)>,
@@ -181,17 +181,18 @@ pub struct TargetTree {
     pub tables: Vec<TreeTarget>,
 }
 
-/// One member table of an inheritance tree that an UPDATE or DELETE changes.
+/// One table of an inheritance tree that an UPDATE or DELETE changes.
 #[derive(Debug)]
 pub struct TreeTarget {
     /// The ModifyTable node for this table. It is the same as for a standalone table, except that its `child` returns
     /// the rows of the whole tree.
     pub node: ModifyTable,
-    /// The slot copies that pass the row's columns to RETURNING, as (member table's slot, parent's slot).
+    /// The slot copies that pass the row's columns to RETURNING, as (slot of the partition or inheritance child, slot
+    /// of the parent).
     pub returning_copies: Vec<(Slot, Slot)>,
 }
 
-/// The member tables that one FROM item reads. A row's `tableoid` identifies its table.
+/// The partitions or inheritance children that one FROM item reads. A row's `tableoid` identifies its table.
 #[derive(Clone, Debug)]
 pub struct TreeMembers {
     /// The row's tableoid.
@@ -271,12 +272,12 @@ pub struct Recheck {
 pub struct SourceMark {
     /// The FROM item's range-table entry.
     pub range: usize,
-    /// The slot with the OID of the row's table, which is 0 if the item is not a table.
+    /// The slot with the OID of the row's table. The OID is 0 if the marked FROM item is not a table.
     pub tableoid_slot: Slot,
     /// The identity of the marked row: its ctid or its column values.
     pub row: MarkedRow,
-    /// Whether a recheck may search the FROM item for another row if the marked one no longer joins. This is the case
-    /// for a UNION ALL.
+    /// Whether the recheck after a concurrent update may search the FROM item for another row, if the marked row no
+    /// longer joins. This is the case for a UNION ALL.
     pub may_search_other_rows: bool,
 }
 
@@ -362,6 +363,6 @@ pub struct RowLock {
     pub strength: LockStrength,
     /// What to do if another transaction holds a conflicting lock.
     pub wait: LockWait,
-    /// The member tables that may contain the row, if the relation has several.
+    /// The partitions or inheritance children that may contain the row, if the relation has several.
     pub tree_members: Option<TreeMembers>,
 }

@@ -83,20 +83,21 @@ pub struct Plan {
     /// Whether a cast may run a domain's constraints. The function calls in those constraints are not listed in
     /// `call_sites`.
     pub checks_domains: bool,
-    /// Whether the functions that the plan calls may change data or see changes. It is computed when a PL/pgSQL loop
-    /// first iterates over the plan's rows.
+    /// Whether the functions that the plan calls may change data, or may see changes made while it runs. It is computed
+    /// when a PL/pgSQL loop first iterates over the plan's rows.
     pub has_side_effects: std::sync::OnceLock<bool>,
     /// Whether row security policies apply to any of the plan's tables.
     pub has_policies: bool,
     /// The tables read by the SQL functions that the plan calls. They are locked with the plan's own tables, before its
     /// snapshot is taken.
     pub tables_read_by_functions: Vec<Oid>,
-    /// The relations whose row types the plan uses. Execution first waits for concurrent changes to them.
+    /// The relations whose row types the plan uses. Before it starts, execution waits for concurrent changes to these
+    /// relations to finish.
     pub row_type_relations: Vec<Oid>,
     /// The settings that the plan was made with, for EXPLAIN.
     pub settings: crate::metadata::PlannerSettings,
-    /// Maps each domain among the column types to its base type, and each enum to `anyenum`. Only filled for an
-    /// offloaded plan.
+    /// Maps each domain among the column types to its base type, and each enum to `anyenum`. Only filled if part of the
+    /// plan is handed to another executor.
     pub base_types: std::collections::BTreeMap<Oid, Oid>,
     /// The additional plans that rewrite rules produced from the statement.
     pub rule_products: Option<Box<redoubt_analyze::query::RuleQueries<Arc<Plan>>>>,
@@ -317,7 +318,7 @@ pub enum NodeKind {
         child: NodeId,
         /// The cache keys, which are the outer values that the input depends on.
         keys: Vec<GroupKey>,
-        /// Whether the join reads only the first row, so that one row completes a cache entry.
+        /// Whether the join reads only the first row for each key, so that a cache entry is complete after one row.
         first_row_only: bool,
     },
     /// Sorts its input.
@@ -353,7 +354,8 @@ pub enum NodeKind {
     Append {
         /// The input nodes.
         children: Vec<NodeId>,
-        /// The range-table entry whose member tables the inputs read, or `None` for a set operation.
+        /// The range-table entry of the parent table whose partitions or children the inputs read, or `None` for a set
+        /// operation.
         range: Option<usize>,
         /// Run-time partition pruning, by values that are not known at planning time.
         pruning: Option<Box<Pruning>>,
@@ -395,7 +397,7 @@ impl NodeKind {
 pub struct MergeAppend {
     /// The input nodes.
     pub children: Vec<NodeId>,
-    /// The range-table entry whose member tables the inputs read.
+    /// The range-table entry of the parent table whose partitions or inheritance children the inputs read.
     pub range: usize,
     /// The sort keys, most significant first. Their slots are those of the first input.
     pub keys: Vec<SortKey>,

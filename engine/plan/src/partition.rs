@@ -225,7 +225,7 @@ pub struct PartitionLookup {
     list_values: Vec<(Datum, usize)>,
     /// For list partitioning, the partition that accepts NULL.
     null_partition: Option<usize>,
-    /// For range partitioning, the sorted ranges, each with its partition.
+    /// For range partitioning: the lower bound, upper bound and partition index of each range, in sorted order.
     ranges: Vec<(Vec<RangeDatum>, Vec<RangeDatum>, usize)>,
     /// For hash partitioning, the partition for each remainder of the greatest modulus.
     partitions_by_remainder: Vec<Option<usize>>,
@@ -456,8 +456,8 @@ pub const SATISFIES_HASH_PARTITION_OID: Oid = 5028;
 /// The seed of the hash function for hash partitioning (`HASH_PARTITION_SEED`).
 pub const HASH_SEED: i64 = 0x7A5B_2236_7996_DCFD;
 
-/// The seeded hash functions that may have to hash a `jsonb` value. Data format 4 hashed `jsonb` values differently
-/// from PostgreSQL.
+/// The seeded hash functions that may have to hash a `jsonb` value. Version 4 of the on-disk data format hashed `jsonb`
+/// values differently from PostgreSQL.
 pub const JSONB_HASH_FUNCTIONS: [&str; 5] = [
     "jsonb_hash_extended",
     "hash_array_extended",
@@ -466,8 +466,8 @@ pub const JSONB_HASH_FUNCTIONS: [&str; 5] = [
     "hash_multirange_extended",
 ];
 
-/// The function that replaces each of `JSONB_HASH_FUNCTIONS` for a table that was partitioned under data format 4 or
-/// earlier.
+/// The function that replaces each of `JSONB_HASH_FUNCTIONS` for a table that was partitioned under version 4 or
+/// earlier of the on-disk data format.
 pub const FORMAT_4_HASH_FUNCTION: &str = "hash_extended_format_4";
 
 /// Adds a column's hash code to that of the columns before it (`hash_combine64`).

@@ -18,7 +18,7 @@ use redoubt_functions::{Oid, ScalarFn, TupleDesc};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A compiled expression or list of expressions. A program that DataFusion can run can also be serialized.
+/// A compiled expression or list of expressions. If DataFusion can run the program, it can also be serialized.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub struct Program {
     /// The steps, in execution order.
@@ -131,7 +131,8 @@ pub enum FastOp {
     Int8Mul,
 }
 
-/// One step of a program. `out` is the slot for the result, and a jump target is the index of the next step.
+/// One step of a compiled expression. In each variant, `out` is the slot for the result, and a jump target is the index
+/// of the step to continue at.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Step {
     /// Copies a slot.
@@ -364,7 +365,8 @@ pub struct ArrayOp {
     pub function: ScalarFn,
     /// Whether the operator is strict.
     pub strict: bool,
-    /// The first of the operator's two argument slots. It holds the scalar.
+    /// The first of the operator's two argument slots. This one holds the scalar operand of `scalar op ANY|ALL
+    /// (array)`.
     pub args: Slot,
     /// The slot of the array.
     pub array: Slot,

@@ -15,7 +15,8 @@ pub struct Projection {
     pub(crate) kind: ProjectionKind,
     /// The expressions and their destination slots.
     pub(crate) values: Vec<(Expr, Slot)>,
-    /// The level's other targets, such as sort keys, each with its position in the full target list.
+    /// The query level's targets that are not output columns, such as sort keys, each with its position in the full
+    /// target list.
     pub(crate) hidden_targets: Vec<(usize, Expr)>,
 }
 
@@ -25,7 +26,8 @@ pub(crate) enum ProjectionKind {
     Row,
     /// The columns of a computed range-table entry.
     Computed(usize),
-    /// The columns of a subquery in FROM. `is_plain` says that it only joins and filters.
+    /// The projection computes the columns of a subquery in FROM. `is_plain` is true if the subquery only joins and
+    /// filters.
     Subquery { range: usize, is_plain: bool },
     /// The projection copies the row of one input of a set operation to the columns of `result`.
     SetOpBranch { range: usize, result: usize },

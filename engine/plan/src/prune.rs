@@ -27,7 +27,7 @@ const MAX_COMBINATIONS: usize = 256;
 pub struct Pruning {
     /// The values that the keys are compared with.
     pub operands: Vec<CompiledValue>,
-    /// For each operand, whether it needs an outer row or a subquery.
+    /// For each operand, whether computing it needs an outer row or a subquery.
     pub(crate) needs_outer_row: Vec<bool>,
     /// For each operand, whether pruning may ignore an error in computing it. The partition scans raise the error again
     /// if a row reaches the condition with that operand.
@@ -142,8 +142,8 @@ pub(crate) struct Comparison {
     pub strategy: u8,
     /// The index of the comparison's operand in the list of operand values.
     pub operand_index: usize,
-    /// For a hash key, the operand's hash function. Otherwise the operator's function, which is used for an operand of
-    /// another type.
+    /// For hash partitioning, the operand's hash function. Otherwise the operator's function, which is called if the
+    /// operand's type differs from the key column's.
     pub function: ScalarFn,
     pub arg_types: [Oid; 2],
     /// Whether the key is the operator's second argument.
@@ -309,8 +309,8 @@ impl<'a> BoundSearch<'a> {
         Ok(Some(all))
     }
 
-    /// Returns whether a bound value is below, among or above the keys that pass a restriction. If `side` is `Less` or
-    /// `Greater`, the position just below or just above the value is tested instead.
+    /// Returns whether a partition bound's value is below, among or above the keys that pass a restriction. If `side`
+    /// is `Less` or `Greater`, the position just below or just above the value is tested instead.
     fn compare_bound_with_keys(
         &self,
         one: &Restriction<'_>,
@@ -343,8 +343,8 @@ impl<'a> BoundSearch<'a> {
     }
 }
 
-/// The key intervals that one search of the partition bounds selects. They are given by restrictions with non-NULL
-/// values.
+/// The intervals of partition key values that one search of the partition bounds selects. Each is defined by conditions
+/// that compare a key column with a non-NULL value.
 struct Intervals<'a> {
     search: &'a BoundSearch<'a>,
     restrictions: &'a [Restriction<'a>],

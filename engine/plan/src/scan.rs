@@ -156,7 +156,8 @@ pub struct IndexScan {
 pub struct ExactSearch {
     /// The columns to decode before the filter, excluding those that only the recheck reads.
     pub columns: Box<[(i16, Slot)]>,
-    /// Whether the recheck runs anyway, and a row that fails it is an error. Used by `redoubt.verify_plans`.
+    /// Whether the index conditions are rechecked although the search is exact, and a row that fails the recheck is an
+    /// error. Used by `redoubt.verify_plans`.
     pub verifies_with_recheck: bool,
 }
 
@@ -294,8 +295,8 @@ pub struct CteScan {
     pub columns: Box<[(usize, Slot)]>,
     /// The alias of the range-table entry.
     pub name: Arc<str>,
-    /// For a working table, the slot that represents its contents, so that dependent nodes restart when the contents
-    /// change.
+    /// For a recursive query's working table, a slot that stands for the table's contents, so that the nodes that
+    /// depend on it restart when the contents change.
     pub work_table_slot: Option<Slot>,
 }
 

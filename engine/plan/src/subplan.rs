@@ -98,7 +98,8 @@ pub enum SubPlanKind {
         left_program: Program,
         /// The hash keys. Each pairs a left operand with a subquery column, and says how they are hashed and compared.
         keys: Vec<HashedKey>,
-        /// Compares the left sides with one row, for keys that contain NULLs.
+        /// Compares the left operands with one row of the subquery. Used instead of the hash lookup when a key contains
+        /// a NULL.
         test: CompiledValue,
         /// Whether a NULL result may be returned as false.
         unknown_is_false: bool,

@@ -90,7 +90,7 @@ pub struct WindowCall {
 pub enum WindowFunction {
     /// An aggregate over the frame. Its `inverse` function removes rows that leave the frame.
     Aggregate(Box<AggCall>),
-    /// An extension's function, which processes a whole partition at once.
+    /// An extension's window function, which processes a whole partition at once.
     Extension {
         /// The function's implementation.
         implementation: redoubt_functions::extension::WindowFn,

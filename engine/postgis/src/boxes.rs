@@ -89,7 +89,7 @@ impl Bounds {
 }
 
 /// Returns the center and radius of the arc through three points, or `None` if they lie on a straight line. The
-/// arithmetic must not change, because the keys of stored values depend on its exact result.
+/// arithmetic must not change, because the sort keys of stored geometries depend on its exact result.
 pub fn circle_through_points([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
     count_steps(1);
     let (ax, ay, bx, by) = (middle.x - start.x, middle.y - start.y, end.x - start.x, end.y - start.y);

@@ -74,7 +74,7 @@ impl Dump<'_> {
         Ok(())
     }
 
-    /// Emits a result row for each window of `length` consecutive vertices of a shape.
+    /// Emits a result row for each run of `length` consecutive vertices of a shape.
     fn emit_windows(&mut self, leaf: &Shape, length: usize, shape: fn(&[Coord]) -> Shape) -> PgResult<()> {
         let has_rings = matches!(leaf, Shape::Polygon(_) | Shape::Triangle(_));
         for (path, ring) in leaf.paths().zip(1..) {

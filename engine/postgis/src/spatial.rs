@@ -23,8 +23,8 @@ use redoubt_extensions::definition::ExtensionDefinition;
 /// The `pg_proc.procost` of functions that process entire shapes.
 const SHAPE_FUNCTION_COST: f32 = 500.0;
 
-/// Declares this module's objects. It must run after the planar predicates are declared, because it sets their support
-/// function.
+/// Declares this module's SQL objects. It must run after the planar predicates are declared, because it sets their
+/// planner support function.
 pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     estimates::define_objects(x);
     operators::define_objects(x);

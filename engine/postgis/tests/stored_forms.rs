@@ -125,8 +125,8 @@ fn sample_measured_line() -> Geometry {
     Geometry { srid: 3857, dims: Dims::XYM, shape: Shape::LineString(path) }
 }
 
-/// Asserts that a value is stored as the bytes `hex`. All of those bytes must be in the datum's key part, which is what
-/// B-trees sort and hash functions read.
+/// Asserts that a value is stored as the bytes `hex`. All of those bytes must be in the datum's key, the part of an
+/// extension value that B-trees sort and hash functions read.
 fn assert_stored_as(value: impl IntoDatum, hex: &str) -> Datum {
     let datum = value.into_datum().expect("it is stored");
     let (key, rest) = datum.as_extension().expect("it has bytes");

@@ -30,11 +30,11 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::FIRST_NORMAL_OID;
 use std::sync::Arc;
 
-/// The amount that each call counts against `max_stack_depth`. It is roughly the stack space that a call uses in
+/// The stack size that each call counts against `max_stack_depth`. It is roughly the stack space that a call uses in
 /// PostgreSQL.
 const STACK_KB_PER_CALL: i64 = 3;
-/// The minimum free stack space at the start of a call. Each call plans and runs statements, and the most deeply nested
-/// statement that is allowed needs 12 MB.
+/// The minimum free stack space at the start of a call. Each call plans and runs statements, and a statement with the
+/// maximum allowed nesting depth needs 12 MB.
 const MIN_FREE_STACK_BYTES: usize = 14 << 20;
 /// The amount by which the stack grows when less than `MIN_FREE_STACK_BYTES` is free.
 const STACK_GROWTH_BYTES: usize = 48 << 20;

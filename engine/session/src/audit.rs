@@ -45,7 +45,7 @@ impl Session {
     }
 }
 
-/// Logs the rows of `pg_event_trigger_ddl_commands` or `pg_event_trigger_dropped_objects`.
+/// Writes audit entries for the rows of `pg_event_trigger_ddl_commands` or `pg_event_trigger_dropped_objects`.
 pub(crate) fn log_objects(tx: Transaction<'_>, tag: &str) {
     fn text_or_empty(value: &Datum) -> &str {
         value.as_str().unwrap_or_default()

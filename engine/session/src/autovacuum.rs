@@ -51,7 +51,8 @@ pub(crate) struct Autovacuum {
     is_stopping: Mutex<bool>,
     changed: Condvar,
     round_count: AtomicU64,
-    /// The threshold settings used by the last round. `None` makes the next round examine all tables.
+    /// The autovacuum threshold settings that the launcher's last round used. `None` makes the next round examine all
+    /// tables.
     last_settings: Mutex<Option<([i64; THRESHOLD_SETTINGS.len()], [u64; SCALE_FACTOR_SETTINGS.len()])>>,
     queue: Mutex<Queue>,
     /// The persisted table counters. Only set on the writer.
@@ -77,7 +78,8 @@ impl Autovacuum {
         (touched, saved.as_mut().map_or(Ok(()), save))
     }
 
-    /// Returns a worker's next table. If there is none, the worker is removed from the worker count.
+    /// Returns the next table for an autovacuum worker to process. If there is none, the worker is no longer counted as
+    /// running.
     fn next_table(&self) -> Option<TableKey> {
         let mut queue = self.queue.lock();
         let next = queue.waiting.pop_front().filter(|_| !*self.is_stopping.lock());

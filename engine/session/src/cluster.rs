@@ -39,7 +39,7 @@ pub enum Role {
 /// An instance's state as of its last heartbeat. Times are microseconds since 2000-01-01 UTC.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Member {
-    /// The number in the instance's name. It never changes.
+    /// The instance's ID: the number `N` in its name, `instance-N`. It never changes.
     pub id: u16,
     /// The run ID: a random identifier that changes each time the instance starts.
     pub run: u64,
@@ -56,7 +56,7 @@ pub struct Member {
     pub lag_us: u64,
     /// The number of sessions on the instance.
     pub connections: usize,
-    /// The next time at which a scheduled job needs a writer.
+    /// The next time at which a scheduled `pg_cron` job needs a writer to be running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_job_us: Option<i64>,
     /// CPU usage; see [`cpu_percent`]. Earlier releases do not report it.
@@ -72,7 +72,7 @@ impl Member {
     }
 
     /// Returns the replication lag. If a reader's heartbeats have stopped, the time since its last heartbeat is added,
-    /// because it is not known to have applied anything since.
+    /// because the reader is not known to have applied anything since.
     pub fn effective_lag_us(&self) -> u64 {
         let silence_us = u64::try_from(now_us().saturating_sub(self.at_us)).unwrap_or(0);
         let is_silent = self.role == Role::Reader && self.at_us > 0 && silence_us > MAX_HEARTBEAT_AGE_US;
@@ -80,12 +80,12 @@ impl Member {
     }
 }
 
-/// The writer's state of the log stream to one reader.
+/// The writer's view of its log stream to one reader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WalSenderState {
     /// When the stream started.
     pub started_us: i64,
-    /// The LSN visible to the reader's snapshots, or 0 before its first report.
+    /// The LSN up to which commits are visible to the reader's snapshots, or 0 before the reader's first report.
     pub applied_lsn: u64,
     /// The reader's xmin, which holds back vacuum.
     pub xmin: u64,
@@ -93,7 +93,7 @@ pub struct WalSenderState {
     pub replied_us: i64,
 }
 
-/// A reader's state of the log stream from the writer.
+/// A reader's view of its log stream from the writer.
 #[derive(Clone, Copy, Debug)]
 pub struct WalReceiverState {
     /// The LSN at which the stream started.
@@ -220,8 +220,8 @@ impl Session {
         }
     }
 
-    /// Checks a change of the transaction's access mode. Making it read-write fails on a reader, and after it has read
-    /// data as SERIALIZABLE READ ONLY.
+    /// Checks a change of the transaction's access mode. Making it read-write fails on a reader instance, and also once
+    /// the transaction has read data as SERIALIZABLE READ ONLY.
     pub(crate) fn check_access_mode(&self, read_only: bool) -> PgResult<()> {
         if !read_only && self.txn.get().is_some_and(|txn| txn.must_stay_read_only()) {
             return Err(redoubt_statement::settings::late_read_write_error());

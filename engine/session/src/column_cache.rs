@@ -29,8 +29,8 @@ impl Instance {
         })
     }
 
-    /// Whether only background workers are active. A session that waits for a lock counts as active, so the refresh
-    /// yields to it.
+    /// Whether only background workers are active. A session that waits for a lock counts as active, so that the column
+    /// cache refresh yields to it.
     fn is_idle(&self) -> bool {
         self.running_activities().iter().all(|(_, seen)| seen.is_background)
     }

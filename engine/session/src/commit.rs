@@ -33,7 +33,8 @@ impl DurabilityBarrier {
     }
 
     /// Returns the LSN that must be durable before a command tag, such as `UPDATE 3`, is sent. Unlike
-    /// [`Self::required_lsn`], it excludes other sessions' commits that did not affect the number of rows changed.
+    /// [`Self::required_lsn`], it leaves out those commits of other sessions that did not affect the row count in the
+    /// tag.
     #[inline]
     pub fn required_lsn_for_command_tags(&self) -> Lsn {
         self.0.acknowledged_lsn().max(self.0.command_tag_dependency_lsn())
@@ -49,7 +50,8 @@ impl DurabilityBarrier {
 /// Tracks commits made under `synchronous_commit = off`.
 ///
 /// A statement that starts after such a commit was acknowledged must see it. Snapshots only see durable commits, so the
-/// statement has to wait for a flush. On a busy server it is cheaper to make commits synchronous for a while instead.
+/// statement has to wait for a flush. On a busy server, making commits synchronous for a while is cheaper than those
+/// waits.
 #[derive(Default)]
 pub(crate) struct AsynchronousCommits {
     last_commit_lsn: AtomicU64,
@@ -187,8 +189,8 @@ impl Session {
         self.txns().space().pool().throttle_after_transaction(gives_up);
     }
 
-    /// Counts a commit of temporary tables, and periodically flushes the log. No session waits for such commits, but
-    /// their dead row versions can only be pruned once they are durable.
+    /// Counts a commit that changed only temporary tables, and periodically flushes the log. No session waits for such
+    /// commits, but their dead row versions can only be pruned once the commits are durable.
     fn count_temporary_commit(&self) {
         let unsent = (self.unflushed_temp_commit_count.get() + 1) % TEMPORARY_COMMITS_PER_FLUSH;
         self.unflushed_temp_commit_count.set(unsent);
@@ -208,8 +210,8 @@ impl Session {
         }
     }
 
-    /// Returns the effective `synchronous_commit` mode. A commit that changes a cached catalog is always synchronous,
-    /// because logins and background workers must see it too.
+    /// Returns the effective `synchronous_commit` mode. A commit that changes a cached catalog is always synchronous:
+    /// snapshots see only durable commits, and logins and background workers must see the change too.
     fn synchronous_commit(&self, changes_catalogs: bool) -> SynchronousCommit {
         let suspended_until_us = &self.instance.asynchronous_commits.suspended_until_us;
         let is_suspended = || self.info.statement_timestamp_us < suspended_until_us.load(Ordering::Relaxed);

@@ -343,7 +343,8 @@ impl Session {
         self.close_cursors(|cursor| cursor.snapshot.is_some() && cursor.savepoint_level >= above);
     }
 
-    /// Reassigns the cursors of released savepoints to the enclosing level, `savepoints`.
+    /// Reassigns the cursors of released savepoints to the enclosing level. `savepoints` is the number of savepoints
+    /// that remain open.
     pub(crate) fn release_cursors(&self, savepoints: usize) {
         for cursor in self.cursors.borrow_mut().values_mut() {
             cursor.savepoint_level = cursor.savepoint_level.min(savepoints);
@@ -391,8 +392,8 @@ impl Cursor {
         self.statement.into_iter().for_each(RunningStatement::close);
     }
 
-    /// Returns the columns for a FETCH. BINARY applies in the simple protocol; in the extended protocol, the FETCH's
-    /// Bind message sets the formats.
+    /// Returns the result columns for a FETCH. In the simple protocol, the cursor's BINARY option determines their
+    /// format; in the extended protocol, the FETCH's Bind message does.
     fn fetched_columns(&self, session: &Session) -> &Arc<[OutputColumn]> {
         if self.is_binary && session.portal_formats.is_none() { &self.columns } else { &self.text_columns }
     }
@@ -429,8 +430,8 @@ impl Cursor {
         if self.scroll == ScrollMethod::Never { Err(forward_only_error()) } else { Ok(()) }
     }
 
-    /// Rewinds the statement to the point where `delivered` rows had been returned, or to the start if the plan does
-    /// not store its rows.
+    /// Rewinds the statement to the point where it had returned `delivered` rows, or to the start if the plan does not
+    /// materialize its rows.
     fn rewind(&mut self, delivered: u64) {
         if let Some(statement) = &mut self.statement {
             self.returned_row_count = statement.rewind(delivered, &self.params);

@@ -1,7 +1,7 @@
 //! Evicts the caches that a session can rebuild, when memory is short (decision 89).
 //!
-//! An evicted prepared statement keeps its text and the description sent to its client, and shares those with other
-//! sessions. Its next use parses, analyzes and plans it again.
+//! An evicted prepared statement keeps only its text and the description sent to its client, and shares both with other
+//! sessions that prepared the same statement. It is parsed, analyzed and planned again at its next use.
 
 use crate::extended::PreparedStatement;
 use crate::session::Session;
@@ -24,7 +24,7 @@ pub(crate) struct SyntaxTree {
     tree: OnceLock<DmlStatement>,
     /// Whether the statement is SELECT, VALUES or TABLE.
     pub(crate) is_query: bool,
-    /// Whether the tree can be rebuilt by parsing the statement's text.
+    /// Whether the parse tree can be rebuilt by parsing the statement's text.
     is_evictable: bool,
 }
 

@@ -204,8 +204,8 @@ impl Session {
         Ok(())
     }
 
-    /// Returns the scope for a portal's first Execute when other statements have run since its Bind. A query keeps its
-    /// snapshot, unless those statements have altered its tables.
+    /// Returns the statement scope for a portal's first Execute when other statements have run since its Bind. A query
+    /// keeps the snapshot from its Bind, unless those statements have altered its tables.
     #[cold]
     fn scope_after_other_statements(
         &self,

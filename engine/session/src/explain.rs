@@ -235,7 +235,8 @@ pub(crate) fn is_analyze(statement: &Explain) -> bool {
     parse_options(&statement.options).is_ok_and(|options| options.analyze)
 }
 
-/// Whether GENERIC_PLAN is set, so that the parameters belong to the explained statement and take no values.
+/// Whether GENERIC_PLAN is set. If so, parameters such as `$1` belong to the explained statement rather than to
+/// EXPLAIN, and take no values.
 pub(crate) fn is_generic(statement: &Explain) -> bool {
     parse_options(&statement.options).is_ok_and(|options| options.is_generic_plan)
 }

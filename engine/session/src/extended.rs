@@ -33,7 +33,7 @@ pub(crate) struct PreparedStatement {
     /// The cached plan, with the conditions under which it stays valid.
     pub(crate) cached_plan: parking_lot::Mutex<Option<Box<CachedPlan>>>,
     pub(crate) evicted_plan: parking_lot::Mutex<Option<EvictedPlan>>,
-    /// Whether `evicted_plan` is set. It lets Bind skip taking that lock.
+    /// Whether `evicted_plan` is set. It lets Bind skip locking `evicted_plan`.
     pub(crate) has_evicted_plan: AtomicBool,
     /// The parameter types and result columns that Describe reports. They are fixed when the statement is prepared.
     pub(crate) param_types: Arc<[Oid]>,

@@ -1,7 +1,7 @@
 //! Built-in functions that need the session: the current user and database, settings, type names.
 //!
-//! Like all built-ins they are registered by C symbol. An entry of [`session_functions`] or [`session_srfs`] says what
-//! its function takes besides the statement's environment.
+//! Like all built-ins they are registered by C symbol. Each entry of [`session_functions`] or [`session_srfs`] states
+//! whether its function also takes the session or the instance, besides the statement's environment.
 
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{
@@ -88,8 +88,8 @@ macro_rules! session_srfs {
 }
 pub(crate) use session_srfs;
 
-/// Adapts a function that takes `&Session` or `&Instance` first to the signature that a statement calls. The function
-/// is a constant, so the adapter calls it directly.
+/// Adapts a function whose first argument is `&Session` or `&Instance` to the signature with which a statement calls
+/// built-ins. The function is bound to a constant, so the adapter calls it directly rather than through a pointer.
 macro_rules! supply_first_argument {
     ($function:expr) => {
         $function

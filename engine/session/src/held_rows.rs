@@ -21,7 +21,7 @@ impl HeldRows {
         Self { rows: captured.take_rows(), columns: captured.columns, sent_row_count: 0, tag }
     }
 
-    /// Sends up to `limit` rows. A count in the command tag covers only the rows of this call.
+    /// Sends up to `limit` rows. The row count in the command tag covers only the rows sent by this call.
     pub(crate) fn send(
         &mut self,
         session: &mut Session,

@@ -1,4 +1,5 @@
-//! The session state that lower-level crates borrow, and the session's implementation of their callback traits.
+//! The parts of the session's state that lower-level crates borrow, and the session's implementation of those crates'
+//! callback traits.
 
 use crate::functions::{self, check_may_signal};
 use crate::session::Session;

@@ -39,7 +39,7 @@ const PROCESS_ID_LIMIT: u32 = 10_000_000;
 pub trait Durability: Send + Sync {
     /// Returns the current volume durable LSN (VDL).
     fn vdl(&self) -> Lsn;
-    /// Whether responses may be sent to clients now. If not, `wait` completes when they may.
+    /// Whether responses may be sent to clients now. If not, `wait` completes once they may be sent.
     fn may_respond(&self) -> bool {
         true
     }
@@ -78,7 +78,7 @@ pub struct Instance {
     totals: Mutex<statistics::CumulativeStatistics>,
     /// The key from which fake SCRAM salts are derived for users that do not exist.
     pub(crate) mock_scram_key: [u8; 32],
-    /// The number of configuration reloads. A session that has seen fewer applies the new settings.
+    /// The number of configuration reloads. A session that has seen fewer reloads than this applies the new settings.
     reload_count: AtomicU32,
     /// The time of the last configuration reload, or `i64::MIN` if there has been none.
     reloaded_us: AtomicI64,
@@ -323,8 +323,8 @@ impl Instance {
         self.durability.vdl() >= lsn && self.durability.may_respond()
     }
 
-    /// Returns the number of sessions that are waiting for a lock in a queue that keeps moving, so that their waits are
-    /// expected to be short.
+    /// Returns the number of sessions that are waiting for a lock whose wait queue keeps moving, so that their waits
+    /// are expected to be short.
     pub fn short_lock_wait_count(&self) -> usize {
         self.shared.engine.txns().locks().contended_waiter_count()
     }

@@ -174,8 +174,8 @@ impl Instance {
         }
     }
 
-    /// Logs a new connection if `log_connections` requires it. In that case returns the process ID that the session
-    /// must use, because tools correlate its entries by that ID.
+    /// Logs a new connection if `log_connections` requires it. In that case returns the process ID that was logged. The
+    /// session must use that ID, because tools use it to correlate the session's log entries.
     pub fn log_connection_received(&self, peer: Option<(IpAddr, u16)>) -> Option<i32> {
         let logged_id = self
             .settings()

@@ -20,8 +20,8 @@ impl LoginRoles {
 }
 
 impl Session {
-    /// Sets the highest-precedence `role` that is permitted, which becomes the value that RESET restores. As in
-    /// PostgreSQL, `session_authorization` is only validated.
+    /// Applies the highest-precedence `role` setting that the user is permitted to assume, which becomes the value that
+    /// RESET restores. As in PostgreSQL, `session_authorization` is only validated.
     pub(crate) fn finish_login_settings(&mut self, LoginRoles(roles): LoginRoles) -> PgResult<()> {
         self.warn_about_unknown_login_settings();
         let tx = self.tx();

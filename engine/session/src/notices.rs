@@ -9,8 +9,8 @@ use std::cell::{OnceCell, RefCell};
 /// A callback that receives a report, and the statement that its position refers to.
 type NoticeSink = Box<dyn Fn(&PgError, &str) + Send>;
 
-/// The path by which notices reach the client, separately from statement results. Internal sessions have no client and
-/// therefore no sink.
+/// The route by which notices reach the client, separately from statement results. Internal sessions have no client,
+/// and therefore no callback to send notices to.
 #[derive(Default)]
 pub(crate) struct Notices {
     sink: OnceCell<NoticeSink>,

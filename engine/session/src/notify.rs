@@ -32,7 +32,7 @@ const PAYLOAD_MAX_BYTES: usize = 7999;
 const QUEUE_MAX_BYTES: usize = 256 << 20;
 /// The memory charged to a session for each channel that it listens on.
 const BYTES_PER_LISTENED_CHANNEL: i64 = 350;
-/// The approximate amount that a listener reads from the queue before it writes to its client.
+/// The approximate number of bytes that a listener reads from the notification queue before it writes to its client.
 const DELIVERY_BATCH_BYTES: usize = 32 << 10;
 
 /// The notification queue of a server.
@@ -74,7 +74,7 @@ impl NotifyActions {
         self.savepoint_marks.push(self.actions.len());
     }
 
-    /// Releases the savepoints at `level` (starting at 1) and above.
+    /// Releases the savepoint at the one-based nesting `level` and all savepoints nested in it.
     pub(crate) fn release_savepoint(&mut self, level: usize) {
         self.savepoint_marks.truncate(level - 1);
     }
@@ -332,8 +332,8 @@ impl Notifications {
         self.queue.lock().channels_of(process_id).into_iter().map(|(_, name)| name).collect()
     }
 
-    /// Modifies the queue under its lock. Its memory is not charged to any session, because one session allocates it
-    /// and another frees it.
+    /// Modifies the notification queue under its lock. The queue's memory is not charged to any session, because one
+    /// session allocates it and another frees it.
     fn with_queue<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         memory::without_charging(|| {
             let mut queue = self.queue.lock();

@@ -109,7 +109,8 @@ impl Session {
         }
     }
 
-    /// Reads a value from the cursor that a protocol message refers to as a portal.
+    /// Looks up the SQL cursor that a protocol message names as its portal, and returns the result of calling `take` on
+    /// it.
     pub(crate) fn read_portal_cursor<T>(&self, name: &str, take: impl FnOnce(&Cursor) -> T) -> PgResult<T> {
         if self.cursors.borrow().contains_key(name)
             || self.failed_portals.borrow().iter().any(|failed| failed == name)

@@ -25,12 +25,13 @@ pub(crate) struct Portal {
     /// portal.
     pub(crate) savepoint_level: usize,
     pub(crate) state: PortalState,
-    /// The snapshot taken at Bind, or after the first Execute the snapshot that the statement runs with.
+    /// The snapshot taken at Bind. After the first Execute, the snapshot that the statement runs with.
     pub(crate) snapshot: Option<Snapshot>,
-    /// The definitions of the statement's tables at Bind, if another statement has run before the first Execute.
+    /// The definitions that the statement's tables had at Bind. Set only if another statement has run between the Bind
+    /// and the first Execute.
     pub(crate) definitions: Option<TableDefinitions>,
-    /// The running statement, while the portal is suspended. Under `redoubt.strict`, a query is also started before any
-    /// other statement runs, and is kept here meanwhile.
+    /// The running statement, while the portal is suspended. Under `redoubt.strict`, a bound query is also started
+    /// early, before any other statement runs, and is kept here until its Execute.
     pub(crate) statement: Option<RunningStatement>,
     pub(crate) held_rows: Option<Box<HeldRows>>,
     /// The statement's name and formatted parameters, if they may be logged.
@@ -44,7 +45,8 @@ pub(crate) enum PortalState {
     /// An Execute has stopped at its row limit.
     Suspended,
     Finished,
-    /// An Execute has failed. The portal survives the failure if it was created before the current savepoint.
+    /// An Execute of this portal has failed. The portal survives that failure if it was created before the current
+    /// savepoint.
     Failed,
 }
 
@@ -53,8 +55,8 @@ impl Portal {
         BoundParams::from_numbered(&self.prepared.param_types, &self.params)
     }
 
-    /// Closes the portal's statement. A data-modifying statement has either made its changes at the first Execute or
-    /// never started.
+    /// Closes the portal's statement. No work is lost: a data-modifying statement has either made all its changes at
+    /// the first Execute, or never started.
     #[inline]
     pub(crate) fn close(&mut self) {
         if let Some(statement) = self.statement.take() {
@@ -70,8 +72,8 @@ impl Portal {
     }
 }
 
-/// A session's portals by name, except the one that is being executed. A routine may close them, with CLOSE or by
-/// ending the transaction.
+/// A session's portals by name, except the one that is being executed. A routine that is running may close these
+/// portals, with CLOSE or by ending the transaction.
 #[derive(Default)]
 pub(crate) struct Portals(RefCell<PortalTable>);
 

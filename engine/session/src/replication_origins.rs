@@ -1,7 +1,7 @@
 //! Replication origins, in which a tool that applies another database's changes stores its progress.
 //!
 //! Progress is stored in the same way as for subscriptions, and advances atomically with the commit of the rows. Origin
-//! IDs are below [`FIRST_NORMAL_OID`], where those of subscriptions begin.
+//! IDs are below [`FIRST_NORMAL_OID`], so they cannot collide with subscription OIDs, which start there.
 
 use crate::functions::{FunctionTable, session_functions};
 use crate::session::Session;
@@ -31,14 +31,15 @@ pub(crate) const BUILTINS: FunctionTable = session_functions! {
     "pg_replication_origin_xact_reset"(&Session): |session, _, _, _| Ok(session.set_remote_commit(0, None).unwrap_or(Datum::Void));
 };
 
-/// The origins that sessions have set up, each with its session's process ID.
+/// The replication origins that sessions have selected with `pg_replication_origin_session_setup`, each with its
+/// session's process ID.
 pub(crate) type ActiveOrigins = Mutex<FxHashMap<Oid, i32>>;
 
-/// The origin that a session has set up for its exclusive use.
+/// The replication origin that a session has set up for its exclusive use.
 pub(crate) struct SessionOrigin {
     active_origins: Arc<ActiveOrigins>,
     id: Oid,
-    /// The remote LSN to which the next commit advances the origin.
+    /// The LSN on the remote server to which the next commit advances the replication origin.
     remote_lsn: u64,
 }
 
@@ -56,8 +57,8 @@ impl Session {
         self.tx().txn().advance_origin(id, remote_lsn)
     }
 
-    /// Rejects PREPARE TRANSACTION if the transaction would advance an origin, because an origin can track only one
-    /// undecided transaction.
+    /// Rejects PREPARE TRANSACTION if the transaction would advance a replication origin, because an origin can track
+    /// only one transaction whose outcome is not yet known.
     pub(crate) fn check_no_origin_progress(&self) -> PgResult<()> {
         self.pending_origin_progress()?.map_or(Ok(()), |_| {
             Err(PgError::unsupported("PREPARE of a transaction that moves a replication origin"))
@@ -84,7 +85,7 @@ impl Session {
         self.find_origin(name)?.ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, message))
     }
 
-    /// Locks an origin until the transaction ends. ID 0 is the lock for allocating new IDs.
+    /// Locks a replication origin until the transaction ends. Locking ID 0 serializes the allocation of new origin IDs.
     fn lock_origin(&self, object: Oid) -> PgResult<()> {
         if self.in_recovery() {
             return Err(PgError::new(
@@ -96,7 +97,8 @@ impl Session {
         self.tx().txn().lock(tag, LockMode::Exclusive, LockWait::Block).map(drop)
     }
 
-    /// Locks an origin by name, and fails if a session has it set up.
+    /// Locks a replication origin by name, and fails if a session has selected it with
+    /// `pg_replication_origin_session_setup`.
     fn lock_unused_origin(&self, name: &Datum) -> PgResult<Oid> {
         let mut id = 0;
         // The origin may be dropped and recreated during the lock wait.
@@ -151,7 +153,8 @@ impl Session {
         self.tx().txn().advance_origin(self.lock_unused_origin(name)?, remote_lsn).map(|()| Datum::Void)
     }
 
-    /// Returns the progress of the named origin, or of the session's origin if `name` is `None`.
+    /// Returns the progress of the named replication origin, or of the session's replication origin if `name` is
+    /// `None`.
     fn origin_progress(&self, name: Option<&Datum>) -> PgResult<Datum> {
         if self.in_recovery() {
             return Err(PgError::unsupported("a replication origin's progress on a reader"));

@@ -1,8 +1,9 @@
-//! Pre-logs sequence values, so that a transaction that only calls `nextval` rarely waits for the log (decision 16).
+//! Pre-logs sequence values, that is, reserves them in the log in advance, so that a transaction that only calls
+//! `nextval` rarely waits for the log (decision 16).
 //!
 //! Every `nextval` changes the sequence's row. If the sequence is in the volume's list of pre-logged sequences, the row
-//! also reserves the next `log_cnt` values, which the next writer skips. A response then only waits for the first log
-//! record of its reservation.
+//! also reserves the next `log_cnt` values, which the next writer skips. A response to the client then waits only for
+//! the first log record of the reservation that its value belongs to.
 
 use parking_lot::Mutex;
 use redoubt_access::sequence_list::{self, ListedSequence, MAX_ENTRIES};
@@ -30,8 +31,8 @@ pub(crate) struct PreloggingCandidate {
 }
 
 impl PreloggingCandidate {
-    /// Returns the sequence to start pre-logging, if any. Called at commit. A transaction that has written data is
-    /// ignored, because it waits for the log anyway.
+    /// Called at commit. Returns the sequence, if any, whose values should from now on be reserved in the log in
+    /// advance. A transaction that has written data is ignored, because it waits for the log anyway.
     pub(crate) fn take_sequence_to_prelog(
         &mut self,
         local_xid: u32,
@@ -49,7 +50,8 @@ impl PreloggingCandidate {
 #[derive(Default)]
 pub(crate) struct PreloggedSequences {
     is_recovered: AtomicBool,
-    /// The state of the list of pre-logged sequences. Locked while the copy of the list in the volume is changed.
+    /// The state of the list of pre-logged sequences, whose values are reserved in the log in advance. Locked while the
+    /// copy of the list that is stored in the volume is changed.
     list: Mutex<ListState>,
     /// The current reservation of values for each pre-logged sequence. This lock is taken while page latches are held.
     /// A sequence is added here after its entry in the volume's list of pre-logged sequences is logged, and is removed
@@ -72,7 +74,7 @@ struct Reservations {
 struct Reservation {
     list_index: usize,
     id: u64,
-    /// The LSN of a log record that establishes the reservation.
+    /// The LSN of a log record that reserves this range of sequence values.
     lsn: Option<Lsn>,
 }
 
@@ -121,9 +123,9 @@ impl PreloggedSequences {
         Ok(())
     }
 
-    /// Returns the ID of the reservation of values that a change to a sequence belongs to, or `None` if the sequence is
-    /// not pre-logged. Called with the row's page latched. `taken_from` is the old row, or `None` if the new row was
-    /// set explicitly.
+    /// Returns the ID of the reservation (a range of values logged in advance) that a change to a sequence belongs to,
+    /// or `None` if the sequence is not pre-logged. Called with the row's page latched. `taken_from` is the old row, or
+    /// `None` if the new row was set explicitly.
     pub(crate) fn reserve(
         &self,
         sequence: ListedSequence,
@@ -143,8 +145,9 @@ impl PreloggedSequences {
         Some(reservation.id)
     }
 
-    /// Returns the LSN that must be durable before a sequence value can be sent to the client. `lsn` is that of the
-    /// change to the sequence, and `number` is the ID of the reservation that it belongs to.
+    /// Returns the LSN that must be durable before a sequence value can be sent to the client. `lsn` is the LSN of the
+    /// change to the sequence, and `number` is the ID of the reservation (a range of values logged in advance) that the
+    /// change belongs to.
     pub(crate) fn required_lsn(&self, node: RelNode, number: u64, lsn: Lsn) -> Lsn {
         match self.reservations.lock().by_sequence.get_mut(&node) {
             Some(reservation) if reservation.id == number => *reservation.lsn.get_or_insert(lsn),

@@ -47,7 +47,8 @@ pub struct SessionStart {
     /// Whether this is a background worker's session. It does not count towards any CONNECTION LIMIT, and DROP DATABASE
     /// terminates it.
     pub is_background: bool,
-    /// The process ID under which the connection has already been logged.
+    /// The process ID under which the new connection has already been logged, for `log_connections`. The session must
+    /// use this ID.
     pub logged_pid: Option<i32>,
 }
 
@@ -70,8 +71,8 @@ pub struct Session {
     pub(crate) txn: OnceCell<Txn>,
     pub(crate) prepared: RefCell<FxHashMap<String, Arc<PreparedStatement>>>,
     pub(crate) portals: Portals,
-    /// The portals and cursors that were closed when the transaction block failed. They are treated as existing until
-    /// its rollback.
+    /// The names of the portals and cursors that were closed when the transaction block failed. They are treated as
+    /// still existing until the block is rolled back.
     pub(crate) failed_portals: RefCell<Vec<String>>,
     /// The open cursors, by name.
     pub(crate) cursors: RefCell<FxHashMap<String, crate::cursor::Cursor>>,
@@ -81,7 +82,7 @@ pub struct Session {
     pub(crate) unnamed_statement_cache: RefCell<BoundedTextMap<Arc<PreparedStatement>>>,
     /// A cache of parsed query strings that contain only transaction control statements.
     pub(crate) transaction_statement_cache: RefCell<BoundedTextMap<Arc<[Statement]>>>,
-    /// The start and end of the running statement's planning, if that has not been counted yet.
+    /// The start and end of the running statement's planning, if that time has not been added to the statistics yet.
     pub(crate) planning_interval: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::Notices,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
@@ -376,15 +377,15 @@ impl Session {
         interrupts.check()
     }
 
-    /// Counts a finished statement and sends its CommandComplete.
+    /// Counts a finished statement in the metrics, and sends its CommandComplete.
     pub(crate) fn complete_command(&self, tag: &str, client: &mut dyn Client) {
         self.info.shared.metrics.count_statement(tag);
         client.command_complete(tag);
         client.set_encoding(self.client_encoding());
     }
 
-    /// Frees the storage left by dropped tables and aborted transactions. A failure does not affect the commit, and the
-    /// remaining storage is retried next time.
+    /// Frees the storage left by dropped tables and aborted transactions. A failure does not affect the commit that
+    /// precedes this call, and the remaining storage is retried next time.
     pub(crate) fn free_dropped_storage(&self) {
         if let Err(error) = self.info.shared.engine.sweep_oldest_storage() {
             let message = format!("storage could not be freed: {}", error.message());

@@ -139,7 +139,7 @@ impl SessionHandle {
     }
 
     /// Reports that the client closed its connection during a statement that has run for `running_for`. Interrupts the
-    /// statement once the check interval has passed.
+    /// statement once `client_connection_check_interval` has passed.
     pub fn report_client_disconnect(&self, running_for: Duration) {
         let check_after = self.0.client_check_interval.lock();
         if !check_after.is_zero() && running_for >= *check_after {
@@ -147,19 +147,21 @@ impl SessionHandle {
         }
     }
 
-    /// Aborts the statement to free its thread, if it is waiting for a lock or sleeping. Returns whether it was.
+    /// If the statement is waiting for a lock or sleeping, aborts it to free its thread. Returns whether it was
+    /// aborted.
     pub fn reclaim_waiting_thread(&self) -> bool {
         self.0.interrupts.raise_if_waiting(Interrupt::OutOfThreads)
     }
 
-    /// Aborts the statement to free its thread, whatever it is doing. If it is blocked on a client that does not read,
-    /// the session is terminated.
+    /// Aborts the statement to free its thread, whatever it is doing. If the statement is blocked writing to a client
+    /// that has stopped reading, the session is terminated.
     pub fn reclaim_thread(&self) {
         let is_stuck = self.0.wait_event.get() == Some(WaitEvent::ClientWrite);
         self.raise(if is_stuck { Interrupt::Terminate } else { Interrupt::OutOfThreads });
     }
 
-    /// Whether the session has been told to terminate, in which case a client that does not read is not waited for.
+    /// Whether the session has been told to terminate. If so, the server does not wait for a client that has stopped
+    /// reading its output.
     pub fn is_terminated(&self) -> bool {
         self.0.is_terminated.load(Ordering::SeqCst)
     }

@@ -39,8 +39,8 @@ pub struct MovedSession {
     #[serde(flatten)]
     login: MovedLogin,
     cancel_key: (i32, CancelSecret),
-    /// Each setting's name and value, and whether it came from SET. Like `defaults` and `custom_names`, it is used only
-    /// if `details` is absent.
+    /// Each setting's name and value, and whether it came from SET. Like `defaults` and `custom_names`, this field is
+    /// used only if `details` is absent, as it is from earlier releases.
     settings: Vec<(String, String, bool)>,
     /// The values of Redoubt's and extensions' parameters that the session has not set, in the same form as `settings`.
     /// They are listed separately because another release may not know these parameters.
@@ -93,8 +93,8 @@ impl MovedSession {
         !self.channels.is_empty()
     }
 
-    /// Whether the session holds advisory locks. If so, the instance that it moves to must grant none until the session
-    /// has reacquired them.
+    /// Whether the session holds advisory locks. If so, the instance that it moves to must grant no advisory locks
+    /// until the session has reacquired its own.
     pub fn holds_locks(&self) -> bool {
         !self.advisory_locks.is_empty()
     }
@@ -128,8 +128,8 @@ impl Session {
         name(self.process_id(), &self.registration.activity.lock())
     }
 
-    /// Returns the LSN that must be durable before the session moves. Its next statement must see every acknowledged
-    /// commit, and must not get the same sequence value twice.
+    /// Returns the LSN that must be durable before the session moves to another instance. Its next statement must see
+    /// every acknowledged commit, and must not get a sequence value that was already handed out.
     pub fn required_lsn_for_move(&self) -> Lsn {
         self.info.backend.lsn_for_migration().max(self.instance.last_asynchronous_commit())
     }
@@ -141,8 +141,8 @@ impl Session {
         !self.has_session_locks()
     }
 
-    /// Exports the state of a session that is between transactions, or returns the reason why it cannot move.
-    /// [`Session::export_locks`] must be called afterwards.
+    /// Exports the state of a session that is between transactions, or returns the reason why the session cannot move
+    /// to another instance. [`Session::export_locks`] must be called afterwards.
     pub fn export_for_move(&mut self) -> Result<MovedSession, &'static str> {
         self.check_may_move()?;
         let state = self.state.export_for_move()?;

@@ -8,7 +8,8 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 
 impl Session {
-    /// Checks that SHOW will succeed. Its row description is sent before its rows, but only after this check.
+    /// Checks that SHOW will succeed. This check is separate because SHOW's row description is sent before its rows are
+    /// produced, and must not be sent if SHOW will fail.
     pub(crate) fn check_show(&self, name: Option<&str>) -> PgResult<()> {
         let Some(name) = name else { return Ok(()) };
         self.settings.show(name)?;

@@ -111,8 +111,9 @@ impl Session {
         Ok(())
     }
 
-    /// Adds a hint about collation versions to errors during a restore, because a dump does not record the sort order
-    /// of its text. A restore session is recognized by two settings that pg_dump turns off.
+    /// Adds a hint about collation versions to errors that occur while a dump is being restored, because a dump does
+    /// not record the sort order of its text. A restore session is recognized by two settings that pg_dump's script
+    /// turns off.
     fn with_hint_for_restore(&self, error: PgError) -> PgError {
         use redoubt_error::code::{CHECK_VIOLATION, INVALID_OBJECT_DEFINITION};
         let is_restore = !self.settings.bool(Parameter::CheckFunctionBodies)

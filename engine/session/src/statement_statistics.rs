@@ -99,7 +99,7 @@ impl Session {
             && is_enough(&self.settings.text(Parameter::PgStatStatementsTrack))
     }
 
-    /// Counts a statement that has completed with a command tag.
+    /// Adds a statement that has completed with a command tag to the statement statistics.
     pub(crate) fn count_statement(&self, began: StatementBaseline, text: &str, tag: &str) {
         if began.is_some() || self.instance.call_statistics.is_enabled() {
             let rows = tag.rsplit(' ').next().and_then(|rows| rows.parse().ok());

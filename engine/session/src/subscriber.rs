@@ -42,7 +42,7 @@ pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "redoubt_subscription_errors"(&Instance): last_errors;
 };
 
-/// State shared by the launcher, the workers and the views.
+/// The state shared by the subscription launcher, the apply workers and the statistics views.
 #[derive(Default)]
 pub(crate) struct Subscriptions {
     state: Mutex<LauncherState>,
@@ -73,7 +73,7 @@ struct SubscriptionStatus {
     pid: Option<i32>,
     /// The earliest time at which the worker may be restarted after a failure.
     restart_not_before: Option<Instant>,
-    /// The last message's LSN, and when it was sent and received.
+    /// The LSN of the last message from the publisher, and the times when it was sent and received.
     last_message: Option<(u64, i64, i64)>,
     /// The last keepalive's LSN and time.
     last_keepalive: Option<(u64, i64)>,

@@ -8,7 +8,8 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::isolation_from_name;
 
 impl Session {
-    /// Commits or reverts the settings of a transaction or subtransaction, and updates the state derived from them.
+    /// Commits or reverts the settings changed in a transaction or subtransaction, and updates the state derived from
+    /// them.
     pub(crate) fn end_settings_level(&self, level: u32, commit: bool) {
         if self.settings.undo_len() > 0 {
             self.settings.end_nesting_level(level, commit);
@@ -20,7 +21,8 @@ impl Session {
         }
     }
 
-    /// Rolls back the transaction and the settings from `level` up, but leaves the ended transaction in `self.txn`.
+    /// Rolls back the transaction, and the settings changed at nesting level `level` or deeper. Leaves the ended
+    /// transaction in `self.txn`.
     pub(crate) fn roll_back_transaction(&self, level: u32) {
         self.transaction_timer.take();
         self.drop_cursors(0);

@@ -81,8 +81,8 @@ impl Session {
         self.check_access_mode(read_only)
     }
 
-    /// Sets the isolation level. A client may still switch between the two lower levels after its first query, but a
-    /// routine may not.
+    /// Sets the isolation level. A client may still switch between READ UNCOMMITTED and READ COMMITTED after its first
+    /// query, but a routine may not.
     fn set_isolation_level(&self, level: IsolationLevel) -> PgResult<()> {
         if level.as_str() == &*self.settings.text(Parameter::TransactionIsolation) {
             return Ok(());

@@ -16,7 +16,8 @@ pub const MAX_NESTING_DEPTH: usize = 1_000;
 /// and VALUES lists are flat and do not count.
 pub const MAX_EXPRESSION_HEIGHT: usize = 2_500;
 
-/// Maximum length of a chain of set operations or joins, since each link adds a level to the tree.
+/// The maximum length of a chain of set operations or joins. It is limited because each operation in the chain adds a
+/// level to the tree.
 pub const MAX_QUERY_CHAIN_LENGTH: usize = 1_000;
 
 /// PostgreSQL's "stack depth limit exceeded" error.
@@ -34,7 +35,7 @@ pub(crate) struct Cursor<'t> {
     /// Number of tokens consumed.
     token_index: usize,
     nesting_depth: usize,
-    /// Maximum height of the subexpressions parsed so far within the current expression.
+    /// The height of the tallest subexpression tree parsed so far within the current expression.
     pub(crate) expr_height: usize,
     /// The token index range of the most recently counted sequence of opening parentheses. It is cached so that each
     /// sequence is scanned only once.
@@ -109,7 +110,8 @@ impl<'t> Cursor<'t> {
         self.tokens.get(self.token_index + n).map_or(&Token::EOF, |token| &token.token)
     }
 
-    /// Number of consecutive opening parentheses at the cursor. The result is cached, so each run is scanned only once.
+    /// The number of consecutive opening parentheses at the cursor. The result is cached, so each sequence of
+    /// parentheses is scanned only once.
     pub(crate) fn count_leading_parens(&self) -> usize {
         let at = self.token_index;
         let (start, end) = self.cached_paren_run.get();
@@ -125,7 +127,7 @@ impl<'t> Cursor<'t> {
         matches!(self.peek(), Token::EOF)
     }
 
-    /// Byte range of the next token; an empty range at the end of the text.
+    /// The byte range of the next token. If no token is left, returns an empty range at the end of the text.
     pub(crate) fn peek_range(&self) -> Range<usize> {
         self.peek_range_nth(0)
     }

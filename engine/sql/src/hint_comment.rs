@@ -62,7 +62,7 @@ pub(crate) fn attach_to_statements(
 }
 
 impl StatementKind {
-    /// Whether the statement is one that gets planned and has a hint comment.
+    /// Whether this is a plannable (non-utility) statement that has a hint comment.
     pub fn has_hints(&self) -> bool {
         match self {
             StatementKind::Query(query) => query.hints.is_some(),
@@ -74,7 +74,7 @@ impl StatementKind {
         }
     }
 
-    /// The hint field of the plannable part of the statement.
+    /// The `hints` field of the part of the statement that gets planned, such as the query inside EXPLAIN.
     fn hints_mut(&mut self) -> Option<&mut Option<Arc<HintComment>>> {
         match self {
             StatementKind::Query(query) => Some(&mut query.hints),
@@ -101,7 +101,8 @@ impl StatementKind {
 }
 
 impl Statement {
-    /// Byte range of the plannable part: a whole query, or the query inside EXPLAIN, PREPARE and similar statements.
+    /// The byte range of the part of the statement that gets planned: a whole query, or the query inside EXPLAIN,
+    /// PREPARE and similar statements.
     pub fn plannable_text_range(&self) -> Option<Range<usize>> {
         let StatementKind::Utility(utility) = &self.kind else { return Some(self.text_range.clone()) };
         match &**utility {

@@ -27,8 +27,8 @@ pub struct LexerOutput {
     pub notices: Vec<PgError>,
     /// Byte ranges of the hint comments, which begin with `/*+`.
     pub hint_ranges: Vec<std::ops::Range<usize>>,
-    /// The error that stopped the lexer. It is reported only if the parser gets that far: an earlier syntax error takes
-    /// precedence.
+    /// The error that stopped the lexer. It is reported only if the parser reaches its position, so an earlier syntax
+    /// error takes precedence.
     pub error: Option<PgError>,
 }
 
@@ -62,8 +62,8 @@ pub(crate) fn lex_for_parser(text: &str) -> LexerOutput {
     lexed
 }
 
-/// Whether `text` is long enough for parsing to check for interrupts. Shorter texts take only milliseconds and a few
-/// megabytes.
+/// Whether `text` is so long that parsing must check for interrupts. Parsing a shorter text takes only milliseconds and
+/// a few megabytes.
 pub(crate) fn needs_interrupt_checks(text: &str) -> bool {
     text.len() > 64 << 10
 }

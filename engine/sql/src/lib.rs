@@ -62,13 +62,14 @@ pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
     Ok(statements)
 }
 
-/// Whether a definition in the catalogs is a serialized analyzed tree. Built-in definitions and those written by older
-/// formats are SQL text.
+/// Whether a definition in the catalogs is a serialized analyzed tree rather than SQL text. Built-in definitions, and
+/// definitions written in older storage formats, are SQL text.
 pub fn is_stored_tree(text: &str) -> bool {
     text.starts_with('{') || text.starts_with("({")
 }
 
-/// Parses a view's query from the catalogs, for the analyzer. Never pass client input: a stored tree is trusted.
+/// Parses a view's query from the catalogs, for the analyzer. Never pass client input: the text may be a serialized
+/// tree, which is trusted without validation.
 pub fn parse_stored_query(text: &str) -> PgResult<tree::DmlStatement> {
     if is_stored_tree(text) {
         return Ok(tree::DmlStatement::Stored(text.into()));
@@ -77,7 +78,8 @@ pub fn parse_stored_query(text: &str) -> PgResult<tree::DmlStatement> {
     query.ok_or_else(|| PgError::internal("a view has no query"))
 }
 
-/// Parses an expression from the catalogs, for the analyzer. Never pass client input: a stored tree is trusted.
+/// Parses an expression read from the catalogs, for the analyzer. Never pass client input: the text may be a serialized
+/// tree, which is trusted without validation.
 pub fn parse_expression(text: &str) -> PgResult<tree::Expr> {
     if is_stored_tree(text) {
         let stored = tree::StoredExpr { text: text.into(), copied_from: None, column_name: None };

@@ -8,11 +8,11 @@ use crate::hint_comment::HintComment;
 use crate::lexer::{byte_range, lex, unquoted_word};
 use sqlparser::tokenizer::Token;
 
-/// A statement split into its literals and the remaining text, which is the plan cache's key.
+/// A statement split into its literals and its remaining text. The remaining text is the key of the plan cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NormalisedStatement {
-    /// The statement's tokens and hints, with each literal reduced to its kind. Statements for which this text is equal
-    /// have the same parse tree except for literal values.
+    /// The statement's tokens and hints, with each literal replaced by a marker of its kind. Two statements with the
+    /// same normalised text have the same parse tree, except for literal values.
     pub normalised_text: String,
     /// The literals, in the order of the text.
     pub literals: Vec<LiteralToken>,
@@ -45,7 +45,7 @@ pub enum LiteralKind {
 
 /// The maximum number of literals extracted from a statement. Any further literals remain in its normalised text.
 const MAX_LITERALS: usize = u128::BITS as usize;
-/// Maximum statement length. Longer statements are not worth caching.
+/// The maximum length of a statement that is normalised for the plan cache. Longer statements are not worth caching.
 const MAX_TEXT_BYTES: usize = 64 * 1024;
 
 /// Extracts the literals from a single SELECT, INSERT, UPDATE or DELETE. Returns `None` for any other text, and for a

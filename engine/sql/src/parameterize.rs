@@ -31,7 +31,8 @@ pub fn parameterize_literals(statement: &mut DmlStatement, literals: &[LiteralTo
 enum ReplaceableLiterals {
     Nothing,
     Numbers,
-    /// Numbers and strings. Used where the context gives a string exactly one type.
+    /// Both numbers and strings may be replaced with parameters. Used where the context determines exactly one type for
+    /// a string.
     All,
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct AuditState {
     stack: Vec<AuditFrame>,
     frame_counter: u64,
     statement_id: u64,
-    /// The number of substatement IDs assigned for the current stack.
+    /// The number of substatement IDs assigned to the statements on the current audit stack.
     substatement_count: u64,
 }
 
@@ -59,7 +59,7 @@ struct AuditFrame {
     substatement_id: Option<u64>,
     /// The audit class of the statement, if it is a utility statement.
     class: Option<AuditClass>,
-    /// Whether the statement is a COPY of a table, which is logged through its plan.
+    /// Whether the statement is a COPY of a table, whose audit entries are produced from its plan.
     copies_table: bool,
     /// The entries to log when the statement ends.
     pending_entries: Vec<AuditEntry>,
@@ -69,7 +69,8 @@ struct AuditFrame {
 
 #[derive(Clone)]
 struct AuditEntry {
-    /// Whether this is an object audit entry, which `pgaudit.role` selects regardless of its class.
+    /// Whether this entry comes from pgAudit's object audit logging. Such entries are selected by `pgaudit.role`,
+    /// regardless of their statement class.
     is_object_audit: bool,
     class: AuditClass,
     command: String,
@@ -96,7 +97,7 @@ impl AuditEntry {
 pub struct AuditedPlan<'s>(Option<Box<(Transaction<'s>, FrameId)>>);
 
 impl AuditedPlan<'_> {
-    /// Logs the pending entries, with the number of rows that the plan returned or changed.
+    /// Logs the pending audit entries, with the number of rows that the plan returned or changed.
     #[inline]
     pub fn finish(&mut self, rows: u64) {
         if let Some(running) = self.0.take() {
@@ -160,7 +161,8 @@ impl<'s> Transaction<'s> {
             .then(|| self.push_utility_frame(utility, text, bound))
     }
 
-    /// Logs a utility statement if it succeeded, unless it was already logged per object.
+    /// Ends the auditing of a utility statement. Logs the statement if it succeeded, unless an entry was already logged
+    /// for each object that it affected.
     #[inline]
     pub fn end_utility_audit<T>(self, frame: Option<FrameId>, result: &PgResult<T>) {
         if let Some(id) = frame {
@@ -318,7 +320,8 @@ impl<'s> Transaction<'s> {
         Ok(fields.join(","))
     }
 
-    /// Removes a frame and logs its pending entries. If `rows` is `None`, they are discarded instead.
+    /// Removes a statement's frame from the audit stack and logs its pending audit entries with the row count `rows`.
+    /// If `rows` is `None`, the entries are discarded instead.
     #[cold]
     fn pop_frame(self, id: FrameId, rows: Option<u64>) {
         rows.into_iter().for_each(|rows| self.write_pending_entries(id, rows));
@@ -375,7 +378,8 @@ impl<'s> Transaction<'s> {
 
 const NOT_LOGGED_PLACEHOLDER: &str = "<not logged>";
 
-/// Redacts a statement that can set a password or other secret, by cutting its text after the keyword.
+/// Redacts a statement that can set a password or other secret, by cutting off its text after the keyword that
+/// introduces the secret.
 fn redact_password<'t>(tag: &str, text: &'t str) -> Cow<'t, str> {
     const PASSWORD_KEYWORD: &str = "password";
     let object = tag.strip_prefix("CREATE ").or(tag.strip_prefix("ALTER "));

@@ -19,7 +19,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Rewrites SQL that a routine contains or generates to use standard-conforming strings.
+    /// Rewrites SQL that a routine contains or generates, so that its string constants are standard-conforming.
     pub fn to_standard_conforming_sql(
         self,
         text: &str,

@@ -124,7 +124,8 @@ impl TransactionBlock {
         self.is_pipeline = false;
     }
 
-    /// Starts the implicit transaction of an Execute message outside a block. It ends at Sync.
+    /// Starts the implicit transaction for an Execute message outside a transaction block. The transaction ends at the
+    /// next Sync message.
     pub fn begin_pipeline(&mut self) {
         self.begin_implicit();
         self.is_pipeline = true;
@@ -135,8 +136,8 @@ impl TransactionBlock {
         self.state != BlockState::Idle && !(self.state == BlockState::Implicit && self.is_pipeline)
     }
 
-    /// Returns whether a statement that cannot be part of a longer transaction has run since the last call, and clears
-    /// the flag.
+    /// Returns whether, since the last call, a statement has run that cannot be part of a longer transaction and so
+    /// must be committed at once. Clears that record.
     pub fn take_needs_commit(&self) -> bool {
         self.needs_commit.take()
     }

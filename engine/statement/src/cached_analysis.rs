@@ -29,25 +29,25 @@ use std::sync::{Arc, OnceLock};
 #[derive(Default)]
 pub struct CachedAnalysis {
     last_analysis: Mutex<Option<Arc<AnalyzedStatement>>>,
-    /// The format settings for the first analysis of a statement whose session moved here from another instance. The
-    /// session's own settings may have changed by then.
+    /// The format settings to use for the first analysis of a statement whose session moved here from another instance.
+    /// They are kept because the session's own settings may have changed by the time of that analysis.
     formats_before_move: Option<Arc<FormatSettings>>,
 }
 
 struct AnalyzedStatement {
     catalog_dependencies: Option<Dependencies>,
     search_path: Vec<Oid>,
-    /// Whether `session_replication_role` was `replica`, which determines the rules that apply.
+    /// Whether `session_replication_role` was `replica` during analysis, which determines the rewrite rules that apply.
     has_replica_role: bool,
     is_strict_mode: bool,
     /// The role whose USAGE privilege on the referenced schemas was checked.
     role: Oid,
-    /// Whether the tree is valid only for `role`, because of row security. This is determined during planning.
+    /// Whether the query tree is valid only for `role`, because of row security. This is determined during planning.
     is_role_specific: AtomicBool,
     /// The query tree. Empty after an eviction.
     query: OnceLock<Box<Query>>,
     param_types: Vec<Oid>,
-    /// The parameters that were passed to analysis, or `None` if the analysis cannot be repeated.
+    /// The parameters that the statement was analyzed with, or `None` if the analysis cannot be repeated.
     params: Option<Params>,
     formats: Arc<FormatSettings>,
     /// The time at which a relative constant such as `'now'` was evaluated, if the statement has one.
@@ -118,7 +118,7 @@ impl CachedAnalysis {
         self.last_analysis.lock().as_ref().is_some_and(|kept| kept.is_valid(scope))
     }
 
-    /// Drops the query tree, if it can be rebuilt identically.
+    /// Drops the cached query tree, if analyzing the statement again would rebuild it identically.
     pub fn evict(&mut self) {
         let Some(kept) = self.last_analysis.get_mut().as_mut().and_then(Arc::get_mut) else { return };
         if kept.params.is_some() && kept.query.take().is_some() {
@@ -126,9 +126,9 @@ impl CachedAnalysis {
         }
     }
 
-    /// Returns the time and settings under which the statement's constants were last evaluated, so that the session can
-    /// move to another instance. Returns `None` if a new analysis under the `current` formats would give the constants
-    /// the same values.
+    /// Returns the time and settings under which the statement's constants, such as `'now'`, were last evaluated, so
+    /// that another instance can reproduce them when the session moves there. Returns `None` if a new analysis under
+    /// the `current` formats would give the constants the same values.
     pub fn export_for_move(&self, current: &FormatSettings) -> Option<ConstantEvaluationSettings> {
         let CachedAnalysis { last_analysis, formats_before_move } = self;
         let last = last_analysis.lock().clone();

@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// A session's cache of table descriptions for the change log.
 #[derive(Default)]
 pub(crate) struct TableDescriptionCache {
-    /// The command for which the other fields were last validated.
+    /// The transaction, subtransaction and command during which the other fields were last checked to be up to date.
     validated_for_command: Option<(Xid, SubId, CommandId)>,
     has_replication_slot: bool,
     needs_column_details: bool,
@@ -30,7 +30,8 @@ pub(crate) struct TableDescriptionCache {
     /// of materialized views are not logged, so that a large REFRESH cannot put the slots at risk.
     needs_materialized_views: bool,
     catalog_state: Option<CatalogState>,
-    /// Each table's description, with the transaction that last logged it. `None` for a table that is not replicated.
+    /// Each table's description, with the transaction that last wrote it to the change log. `None` for a table that is
+    /// not replicated.
     tables: FxHashMap<Oid, Option<(Arc<EncodedDescription>, Xid)>>,
 }
 

@@ -23,7 +23,7 @@ pub struct OutputColumn {
     pub name: std::sync::Arc<str>,
     /// Table the column comes from, 0 if it is an expression.
     pub table_oid: Oid,
-    /// Attribute number in that table, 0 if it is an expression.
+    /// The attribute number of the column in the table that it comes from, or 0 if it is an expression.
     pub attribute_number: i16,
     /// The OID of the column's type.
     pub type_oid: Oid,
@@ -50,7 +50,8 @@ pub enum CopyReadResult {
 
 /// The recipient of a session's responses.
 ///
-/// Calls append to a single buffer. The front end sends it once any commits that it could reveal are durable.
+/// Calls append to a single buffer. The front end sends the buffer once all commits that its contents could reveal are
+/// durable.
 pub trait Client {
     /// Sets the encoding of subsequent text. In-process clients ignore this and take text unconverted.
     fn set_encoding(&mut self, _encoding: Encoding) {}

@@ -1,8 +1,8 @@
 //! Tracks the current user: SET ROLE and SET SESSION AUTHORIZATION.
 //!
 //! Both are settings (`role`, `session_authorization`), so savepoints and rollback restore their earlier values. The
-//! settings contain role names. The role that each name referred to when it was set is stored here, because the role
-//! may have been renamed by the time a rollback restores the name.
+//! settings contain role names. This module also stores which role each name referred to when it was set, because that
+//! role may have been renamed by the time a rollback restores the name.
 
 use crate::scope::StatementScope;
 use crate::session_info::Users;
@@ -25,13 +25,13 @@ struct ResolvedRole {
     superuser: bool,
 }
 
-/// The roles that the session has switched to, by name.
+/// A cache, keyed by name, of the roles that the session has switched to.
 #[derive(Debug, Default)]
 pub(crate) struct ResolvedRoles {
     by_name: FxHashMap<Arc<str>, ResolvedRole>,
     /// The values of `session_authorization` and `role` from which the session user and the current user were last set.
     applied_settings: Option<(String, String)>,
-    /// The current user that results from the applied settings.
+    /// The current user that results from the `session_authorization` and `role` values in `applied_settings`.
     current_user_oid: Option<Oid>,
 }
 
@@ -80,8 +80,8 @@ impl Transaction<'_> {
         self.authorize_role_change(parameter, Some(name))
     }
 
-    /// Sends a notice if a role setting that is being stored for later use would fail now. The real check happens when
-    /// it is used.
+    /// Sends a notice if a role setting that is being stored for later use would fail if it were applied now. The
+    /// setting is checked again, with an error, when it is used.
     pub(crate) fn notify_if_role_unusable(self, parameter: Parameter, name: &str) -> PgResult<()> {
         match self.resolve_permitted_role(parameter, name, "will be denied") {
             Err(error) if error.code() == code::INSUFFICIENT_PRIVILEGE => {

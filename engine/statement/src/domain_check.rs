@@ -20,7 +20,7 @@ pub(crate) struct DomainConstraintCache {
 }
 
 struct CachedDomain {
-    /// The catalog state in which the constraints were compiled.
+    /// The version of the catalogs that the constraints were compiled against.
     catalog_state: Option<CatalogState>,
     constraints: Arc<Mutex<DomainConstraints>>,
 }
@@ -30,20 +30,20 @@ struct DomainConstraints {
     constraint_names: Vec<Arc<str>>,
     /// The functions that the domain's CHECK conditions call.
     called_functions: Vec<Oid>,
-    /// The compiled CHECK conditions, one per constraint name. This is `None` while they are being evaluated, because a
-    /// condition may use the same domain recursively.
+    /// The compiled CHECK conditions, one per constraint name. They are taken out (leaving `None`) while they are
+    /// evaluated, because a condition may use the same domain recursively.
     checks: Option<Vec<RowEvaluator>>,
 }
 
 impl DomainConstraints {
-    /// Whether the constraints are available, that is, not currently being evaluated.
+    /// Whether the constraints can be used now. They cannot while they are already being evaluated.
     fn is_available(&self) -> bool {
         self.checks.is_some() || self.constraint_names.is_empty()
     }
 }
 
-/// Returns the index of the first check that the value violates. Later checks are not run, since they may raise errors
-/// on a value that an earlier one rejects.
+/// Returns the index of the first CHECK constraint of the domain that the value violates. Later constraints are not
+/// evaluated, since they may raise errors on a value that an earlier one rejects.
 fn first_violated_check(
     checks: &mut [RowEvaluator],
     context: &ExecContext<'_>,

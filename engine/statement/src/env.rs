@@ -36,7 +36,7 @@ pub struct StatementEnv<'a> {
     pub catalog: CatalogView<'a>,
     /// The search path.
     pub search_path: &'a [Oid],
-    /// Format settings that override the session's, such as those for text stored in the catalogs.
+    /// Format settings that override the session's, such as the fixed ones used for text stored in the catalogs.
     pub formats: Option<Arc<FormatSettings>>,
     /// The generator behind `random()`.
     pub random: &'a RefCell<Prng>,
@@ -299,7 +299,8 @@ pub type SessionFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResu
 /// A set-returning function that reads the session or the catalogs.
 pub type SessionSetFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Rows>;
 
-/// Replaces the catalog's generic error for a malformed type name with the parser's, which says where the problem is.
+/// Replaces the catalog's generic error for a malformed type name with the SQL parser's error, which says where the
+/// problem is.
 fn with_parser_error(error: PgError, name: &str) -> PgError {
     if error.code() != code::SYNTAX_ERROR || name.trim().is_empty() {
         return error;

@@ -47,7 +47,7 @@ pub fn configure_column_cache_file(settings: &Settings) {
 }
 
 impl SharedState {
-    /// Enables dividing queries among the cluster's readers, by initializing [`SharedState::peers`].
+    /// Enables distributing the work of a query among the cluster's readers, by initializing [`SharedState::peers`].
     pub fn enable_distributed_queries(
         &self,
         readers: Arc<dyn ReaderDirectory>,

@@ -1,7 +1,8 @@
 //! Determines the functions on which a statement needs EXECUTE: those that it evaluates, which may be fewer than those
 //! it mentions.
 //!
-//! Unused subquery columns are removed from the query itself, so no plan can call a function that was not checked.
+//! Unused subquery columns are removed from the query itself, so no plan can call a function whose privilege was not
+//! checked.
 
 use crate::privileges::{called_functions, filter_restricted_functions, restricted_functions};
 use crate::scope::StatementScope;
@@ -16,8 +17,8 @@ use std::collections::BTreeSet;
 /// A set of attribute numbers, in which 0 means the whole row.
 type ColumnSet = BTreeSet<i16>;
 
-/// Returns the functions that a query calls and that not every role may execute. If the query mentions any, its unused
-/// columns are removed first.
+/// Returns the functions that a query calls and that not every role may execute. If the query mentions any such
+/// function, the query's unused columns are removed first.
 pub(crate) fn calls_needing_execute_check(
     scope: &StatementScope<'_>,
     query: &mut Query,
@@ -54,7 +55,7 @@ fn mentioned_restricted_functions(scope: &StatementScope<'_>, query: &mut Query)
     Ok(guarded)
 }
 
-/// Collects the tables of a query level that have virtual columns, each with the columns that are read.
+/// Collects the tables of a query level that have virtual generated columns, each with the columns that are read.
 fn collect_virtual_column_tables(level: &Query, tables: &mut Vec<(Oid, ColumnSet)>) {
     let mut read = None;
     for (rt, entry) in level.rtable.iter().enumerate() {
@@ -68,7 +69,7 @@ fn collect_virtual_column_tables(level: &Query, tables: &mut Vec<(Oid, ColumnSet
     }
 }
 
-/// Returns the columns that are read from each range table entry.
+/// Returns, for each range table entry of one query level, the columns that are read from it.
 fn columns_read(level: &Query) -> Vec<ColumnSet> {
     let mut read = vec![ColumnSet::new(); level.rtable.len()];
     visit::visit_query(level, 0, &mut |node, depth| {
@@ -105,8 +106,8 @@ fn clear_unread_inputs(level: &mut Query) {
     }
 }
 
-/// Clears the unused output columns of a level's non-materialized WITH queries. They are processed last to first, since
-/// a later one may read earlier ones.
+/// Clears the unused output columns of the non-materialized WITH queries of one query level. The WITH queries are
+/// processed last to first, since a later one may read earlier ones.
 fn clear_unread_cte_outputs(level: &mut Query) {
     if level.ctes.is_empty() {
         return;
@@ -128,8 +129,8 @@ fn clear_unread_cte_outputs(level: &mut Query) {
     level.ctes = ctes;
 }
 
-/// Adds to `read` the columns that a query reads from the WITH queries `depth` levels above it, starting at index
-/// `first`.
+/// Adds to `read` the columns that a query reads from the WITH queries `depth` levels above it. Ignores the WITH
+/// queries whose index is below `first`.
 fn collect_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [ColumnSet]) {
     visit::for_each_query(query, depth, &mut |level, depth| {
         let mut of_level = None;

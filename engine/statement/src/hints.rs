@@ -1,4 +1,5 @@
-//! `pg_hint_plan`: finds a statement's hints, applies `Set` hints, and reports on their use (decision 98).
+//! `pg_hint_plan`: finds a statement's hints, applies `Set` hints, and reports on their use
+//! (`docs/decisions/0098-hints.md`).
 
 mod table;
 
@@ -32,12 +33,12 @@ pub(crate) enum StatementTextSource<'t> {
 /// The hints that are in effect while a statement is being planned.
 struct AppliedHints {
     hints: Arc<Hints>,
-    /// The previous values of the settings that `Set` hints changed.
+    /// The values that settings had before the statement's `Set(...)` planner hints changed them.
     saved_settings: Vec<SavedSetting>,
 }
 
 impl Transaction<'_> {
-    /// Implements `LOAD 'pg_hint_plan'`. Invalidates existing plans, which ignored their hints.
+    /// Implements `LOAD 'pg_hint_plan'`. Invalidates existing plans, because hints were ignored when they were built.
     pub fn load_hint_plan(self) {
         if !self.state.has_loaded_hint_plan.replace(true) {
             self.settings.invalidate_plans();
@@ -159,8 +160,8 @@ impl Transaction<'_> {
         self.report_at_level(Parameter::HintPlanMessageLevel, code::INTERNAL_ERROR, message, None)
     }
 
-    /// Sends a message at the level given by the setting `level`. At level `error`, the statement fails with
-    /// `error_code`.
+    /// Sends a message at the severity that the setting `level` names. If that severity is `error`, the statement fails
+    /// with `error_code`.
     fn report_at_level(
         self,
         level: Parameter,
@@ -198,8 +199,8 @@ fn affects_only_planning(parameter: Parameter) -> bool {
     }
 }
 
-/// Returns `hint_plan.hints` if the extension is installed. The name alone is not enough, since any role that may
-/// create schemas could create such a table.
+/// Returns the table `hint_plan.hints` if the `pg_hint_plan` extension is installed. Finding a table of that name is
+/// not enough, since any role that may create schemas could create one.
 fn hint_table(scope: &StatementScope<'_>) -> PgResult<Option<Arc<Relation>>> {
     let catalog = scope.catalog();
     let Some(schema) = catalog.namespace_by_name("hint_plan")? else { return Ok(None) };

@@ -27,8 +27,8 @@ pub trait ConnectionCallbacks {
     fn apply_timeouts(&self);
     /// Starts the `transaction_timeout` timer. Called when a transaction begins.
     fn update_transaction_timer(&self) -> PgResult<()>;
-    /// Called when a transaction begins on a reader. Waits for the writer's commits to arrive, if the session's
-    /// settings require that.
+    /// Called when a transaction begins on a reader instance. Waits until the writer's commits are visible here, if the
+    /// session's settings require that.
     fn wait_for_writer_commits(&self) -> PgResult<()>;
     /// Returns the session's connections to other servers, which `postgres_fdw` and `dblink` use.
     fn foreign_connections(&self) -> &dyn Any;
@@ -46,8 +46,8 @@ pub trait ConnectionCallbacks {
 /// Access to the functions implemented in all crates.
 pub trait FunctionCallbacks {
     /// Returns the analyzed body of a function, if it is a single SELECT that needs no privileges or settings of its
-    /// own. `columns` are the result columns of a call in FROM. For a set-returning function, the caller checks
-    /// EXECUTE.
+    /// own. `columns` are the result columns of a call in FROM. For a set-returning function, the caller must check the
+    /// EXECUTE privilege.
     fn body_to_inline(
         &self,
         env: &StatementEnv<'_>,
@@ -88,8 +88,8 @@ pub trait FunctionCallbacks {
     fn call_event_trigger(&self, function: Oid, event: &str, tag: &str) -> PgResult<()>;
 }
 
-/// Transaction control from inside a statement. The session implements this, because cursors and notifications are
-/// affected too.
+/// Transaction control from inside a statement. The session implements this trait, because ending a transaction also
+/// affects its cursors and notifications.
 pub trait TransactionControl {
     /// Begins a subtransaction.
     fn begin_subtransaction(&self) -> PgResult<()>;

@@ -15,15 +15,16 @@ use std::sync::Arc;
 /// reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementOwner {
-    /// The client, a portal or a cursor started the statement. All DDL on the tables that it reads is rejected.
+    /// The client, a portal or a cursor started the statement. While it runs, all DDL on the tables that it reads is
+    /// rejected.
     Client,
-    /// A routine or a utility command started the statement. Unless `redoubt.strict` is on, DDL on the tables that it
-    /// reads is rejected only if it replaces or drops their storage.
+    /// A routine or a utility command started the statement. Unless `redoubt.strict` is on, DDL on a table that the
+    /// statement reads is rejected only if the DDL replaces or drops the table's storage.
     Nested,
 }
 
-/// The registry of a session's running statements. Each statement has a handle to it, so that the statement can be kept
-/// between messages.
+/// The registry of a session's running statements. Each statement holds its own handle to the registry, so that the
+/// statement can be kept between protocol messages.
 pub(crate) type StatementRegistry = Arc<Mutex<RunningStatements>>;
 
 #[derive(Default)]
@@ -95,7 +96,7 @@ pub(crate) struct StatementRegistration {
 }
 
 enum RegistrationState {
-    /// The statement has an entry in the registry, unless a rollback has removed it.
+    /// The statement has an entry in the session's registry of running statements, unless a rollback has removed it.
     Running(StatementRegistry),
     Complete,
     Aborted,
@@ -142,7 +143,8 @@ impl StatementRegistration {
         }
     }
 
-    /// Records that the statement was dropped unfinished. Only a rollback clears this record.
+    /// Records that the statement's handle was dropped before the statement had finished. Only a rollback clears this
+    /// record.
     #[cold]
     fn record_abandoned(&self, register: &StatementRegistry) {
         let statements = &mut *register.lock();
@@ -216,8 +218,9 @@ impl Transaction<'_> {
         levels.for_each(|own| *own = (*own).min(level - 1));
     }
 
-    /// Treats the statements that a failing routine left unfinished as aborted, if they wrote nothing. Normally a
-    /// rollback does this, but the planner ignores some errors during constant folding, so a rollback may not follow.
+    /// Marks as aborted the statements that a failing routine left unfinished, if they wrote nothing. Normally the
+    /// rollback after the error does this. But the planner ignores some errors during constant folding, and then there
+    /// is no rollback.
     pub fn abort_abandoned_queries(self) {
         self.state.running_statements.lock().abandoned_query_level = None;
     }
@@ -242,7 +245,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Whether all DDL on a table must be rejected, because it is being written or is being read for the client.
+    /// Whether all DDL on a table must be rejected, because the table is being written, or is being read by a statement
+    /// that the client started.
     pub fn is_table_in_use(self, table: Oid) -> bool {
         let is_read =
             |entry: &StatementEntry| entry.owner == StatementOwner::Client && entry.reads_table(table);
@@ -280,7 +284,8 @@ impl Transaction<'_> {
         used
     }
 
-    /// Records in the running statements that a new partition has shrunk the range of these default partitions.
+    /// Records, in each running statement, that a new partition has shrunk the range of values of these default
+    /// partitions.
     pub fn record_narrowed_partitions(self, partitions: &[Oid]) {
         let mut statements = self.state.running_statements.lock();
         statements.has_narrowed_partitions = true;
@@ -289,7 +294,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Whether a running statement was planned before this default partition's range shrank.
+    /// Whether a running statement was planned before a new partition shrank the range of values of this default
+    /// partition.
     pub(crate) fn is_partition_narrowed(self, partition: Oid) -> bool {
         let statements = self.state.running_statements.lock();
         statements.has_narrowed_partitions
@@ -324,8 +330,8 @@ pub(crate) fn written_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
     })
 }
 
-/// Returns a plan's nodes, except scans of partitions that are subject to run-time pruning. Most of those are never
-/// opened.
+/// Returns a plan's nodes, except scans of partitions that are subject to run-time pruning. Most such partitions are
+/// never opened.
 fn unprunable_nodes(plan: &Plan) -> impl Iterator<Item = &PlanNode> {
     let prunes = |node: &&PlanNode| match &node.kind {
         NodeKind::Append { pruning, .. } => pruning.is_some(),

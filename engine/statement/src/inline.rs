@@ -21,20 +21,20 @@ use redoubt_version::{Leniency, is_built_in};
 /// The maximum nesting depth for inlining. More deeply nested calls are not inlined.
 const MAX_INLINING_DEPTH: usize = 6;
 
-/// The information that a plan needs about the function bodies examined during inlining.
+/// What a plan must record about the function bodies that were examined while functions were inlined.
 #[derive(Default)]
 pub(crate) struct InliningInfo {
-    /// The tables that the bodies read, whether or not they were inlined.
+    /// The tables that the called functions' bodies read, whether or not the calls were inlined.
     pub tables: Vec<Oid>,
-    /// The inlined functions that not every role may execute. The current user may, but each execution must check that
-    /// again.
+    /// The inlined functions that not every role may execute. The current user may execute them, but each execution of
+    /// the plan must check that again.
     pub restricted_functions: Vec<Oid>,
-    /// Whether set-returning functions were left as calls.
+    /// Whether set-returning functions were left as calls instead of being inlined.
     skips_set_functions: bool,
 }
 
 impl InliningInfo {
-    /// Inlines the same calls in another copy of the query.
+    /// Repeats the function inlining that `self` describes on another copy of the query.
     pub(crate) fn repeat_inlining(&self, env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
         inline_calls(env, query, self.skips_set_functions).map(drop)
     }
@@ -43,9 +43,9 @@ impl InliningInfo {
 /// Inlines a query's function calls, then plans it with `plan`. If planning fails, it is retried with set-returning
 /// functions left as calls.
 ///
-/// An inlined body is planned with its arguments, so planning can fail in an expression that no row would reach.
-/// Earlier releases inlined fewer set-returning functions and could run such statements, and the retry keeps them
-/// working.
+/// An inlined body is planned with the call's arguments substituted, so planning can fail in an expression that no row
+/// would reach. Earlier releases inlined fewer set-returning functions and could run such statements, and the retry
+/// keeps them working.
 pub(crate) fn plan_inlined(
     env: &StatementEnv<'_>,
     query: Query,
@@ -175,8 +175,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
         Ok(body)
     }
 
-    /// Returns the body that may replace a call. The body is analyzed even if inlining is disabled, to find the tables
-    /// it reads.
+    /// Returns the function body that may replace a call. The body is analyzed even if inlining is disabled, to find
+    /// the tables that it reads.
     fn replacement_body(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
         Ok(self
             .analyze_body(call, columns)?
@@ -274,7 +274,7 @@ fn inlining_candidate(node: &Expr) -> Option<&Call> {
     (!is_built_in(call.proc_oid) && is_plain && call.function.is_none()).then_some(call)
 }
 
-/// Whether a body returns NULL if any argument is NULL, and calls only strict functions.
+/// Whether a function body returns NULL if any argument is NULL, and calls only strict functions.
 fn is_strict(value: &Expr, args: &[Expr]) -> bool {
     let passes_null =
         |of| yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == of));

@@ -22,8 +22,8 @@ const MAX_CACHED_PLANS: usize = 256;
 pub(crate) struct InternalPlans(HashMap<(String, Vec<Oid>), CachedPlan>);
 
 impl Transaction<'_> {
-    /// Returns a plan for an internally generated statement, with its tables locked. All names in the text must be
-    /// schema-qualified.
+    /// Returns a plan for a statement that the server generated, and locks the statement's tables. All names in the
+    /// text must be schema-qualified.
     pub fn internal_plan(self, text: &str, types: &[Oid]) -> PgResult<Arc<Plan>> {
         let key = (text.to_string(), types.to_vec());
         let known = self.state.internal_plans.borrow_mut().0.remove(&key);
@@ -54,7 +54,8 @@ impl Transaction<'_> {
 }
 
 impl StatementScope<'_> {
-    /// Returns the copies of a foreign key in partitions whose detach is pending.
+    /// Returns the copies of a foreign key in the partitions for which a DETACH CONCURRENTLY has started but not
+    /// finished.
     pub(crate) fn foreign_keys_in_detaching_partitions(
         &self,
         key: &ForeignKey,

@@ -54,7 +54,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Warns that an invalid value for a `pg_hint_plan` parameter is replaced by the default.
+    /// Checks a value for a `pg_hint_plan` parameter. If it is invalid, warns that the default is used instead, or
+    /// fails in strict mode.
     fn check_hint_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
         let Err(error) = check_hint_value(parameter, text) else { return Ok(()) };
         if self.rejects_leniency(Leniency::InvalidHintSettings) {

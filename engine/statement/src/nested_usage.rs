@@ -17,12 +17,13 @@ pub struct StatementUsage {
     pub planning_time: Option<Duration>,
 }
 
-/// Returns the time span in which a plan was built. Only the first call returns it, so a cached plan is counted once.
+/// Returns the time span in which a plan was built. Only the first call returns it, so that a cached plan's planning
+/// time is counted only once.
 pub fn take_planning_span(plan: &Plan) -> Option<Range<Instant>> {
     plan.planning_period.lock().ok()?.take()
 }
 
-/// Measures a nested statement, if the session tracks nested statements.
+/// Measures the resource usage of a statement inside a routine, if the session tracks such statements.
 pub struct NestedUsageMeter(Option<Box<StatementUsage>>);
 
 impl NestedUsageMeter {
@@ -34,7 +35,8 @@ impl NestedUsageMeter {
         }))
     }
 
-    /// Runs and measures one part of the statement. The routine's work between parts is not counted.
+    /// Runs and measures one part of a statement in a routine. Work that the routine does between two parts is not
+    /// counted.
     pub fn measure<T>(&mut self, part: impl FnOnce() -> T) -> T {
         let Some(spent) = &mut self.0 else { return part() };
         let (began, before) = (Instant::now(), Usage::thread_totals());

@@ -1,5 +1,5 @@
-//! The differences in how earlier releases stored data, and which migrations a volume has completed. A standby reads
-//! its primary's volume unchanged, so statements must also be correct before a migration has run.
+//! Describes how earlier releases stored data differently, and tracks which migrations a volume has completed. A
+//! standby reads its primary's volume unchanged, so statements must also be correct before a migration has run.
 
 use crate::privileges::called_functions;
 use crate::scope::StatementScope;
@@ -19,8 +19,8 @@ use std::collections::BTreeSet;
 /// `Migrations`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Migration {
-    /// Migrates definitions and index keys from volume formats up to 3. Those stored definitions as SQL text, and their
-    /// keys retained the trailing spaces of `bpchar` domains in arrays and rows.
+    /// Migrates stored definitions and index keys from volume format 3 and earlier. Those formats stored definitions as
+    /// SQL text, and their index keys kept the trailing spaces of `bpchar` domains inside arrays and rows.
     BoundDefinitions = 0,
     /// Migrates tables that are hash-partitioned on `jsonb`. Volume formats up to 4 used a different hash function from
     /// PostgreSQL's.
@@ -121,16 +121,17 @@ pub fn type_contains(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgRes
     Ok(seen.contains(&part))
 }
 
-/// Whether a search of the index might miss entries that an earlier release created.
+/// Whether a search of the index might miss entries that an earlier release created, because their key format has not
+/// been migrated yet.
 pub(crate) fn may_have_old_keys(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
     [Migration::JsonbHashes, Migration::OidvectorKeys].into_iter().try_fold(false, |found, migration| {
         Ok(found || migration.is_pending(scope.engine()) && migration.changes_index_keys(scope, index)?)
     })
 }
 
-/// Whether an index expression or the predicate may call a `jsonb` hash function, directly or indirectly. Each word in
-/// a function's source counts as a call of every function with that name, since rebuilding an index unnecessarily is
-/// harmless.
+/// Whether an index's expressions or its predicate may call a `jsonb` hash function, directly or indirectly. To be
+/// conservative, each word in a function's source counts as a call of every function with that name. At worst, the
+/// index is then rebuilt unnecessarily.
 fn calls_jsonb_hash(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
     let (catalog, table) = (scope.catalog(), scope.relation(index.table)?);
     let (mut open, mut seen) = (Vec::new(), BTreeSet::new());

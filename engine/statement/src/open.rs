@@ -1,8 +1,8 @@
 //! The only way to open a relation: lock it, catch up with other transactions' commits, then read its definition and
 //! storage.
 //!
-//! A previous holder of the lock may have altered, rewritten or dropped the relation. A scope's catalogs are refreshed
-//! when the lock is granted, but a definition that was read earlier is not.
+//! This order matters because a previous holder of the lock may have altered, rewritten or dropped the relation. A
+//! statement scope's catalogs are refreshed when the lock is granted, but a definition that was read earlier is not.
 
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -84,8 +84,8 @@ impl StatementScope<'_> {
         self.read_locked_relation(oid)?.ok_or_else(|| missing_relation_error(oid))
     }
 
-    /// Takes ACCESS SHARE on each of a plan's tables that the transaction has not locked. Returns whether there were
-    /// any.
+    /// Takes ACCESS SHARE on each of a plan's tables that the transaction has not locked. Returns whether it took any
+    /// lock.
     ///
     /// # Errors
     /// Fails if a lock cannot be acquired.
@@ -108,7 +108,7 @@ impl StatementScope<'_> {
         Ok(self.catalog().relation_by_oid(oid)?.map(LockedRelation))
     }
 
-    /// Locks the relations that `list` returns, and repeats if the catalogs changed meanwhile.
+    /// Locks the relations that `list` returns. If the catalogs changed meanwhile, calls `list` again and repeats.
     ///
     /// # Errors
     /// Fails if `list` fails or a lock cannot be acquired.

@@ -41,14 +41,14 @@ pub struct PlanConditions {
     /// snapshot may be unable to use some indexes, and may see partitions that later snapshots do not. Its plans are
     /// therefore valid for no other snapshot.
     old_snapshot_lsn: Option<Lsn>,
-    /// The earliest command ID for which the plan is valid. This excludes snapshots, such as a cursor's, that predate
-    /// the transaction's own catalog changes.
+    /// The earliest command ID for which the plan is valid. This keeps the plan from being used with a snapshot, such
+    /// as a cursor's, that predates the transaction's own catalog changes.
     first_valid_command: CommandId,
 }
 
 impl PlanConditions {
-    /// Returns the current conditions, with a dependency on all of the catalogs. Returns `None` while another
-    /// transaction is committing catalog changes.
+    /// Returns the conditions that a plan built now would have, with a dependency on all of the catalogs. Returns
+    /// `None` while another transaction is committing catalog changes.
     pub fn current(scope: &StatementScope<'_>) -> Option<PlanConditions> {
         Some(PlanConditions::with_dependencies(
             scope,
@@ -56,7 +56,8 @@ impl PlanConditions {
         ))
     }
 
-    /// Returns the current conditions, with a dependency on only those catalog lookups that `recording` captured.
+    /// Returns the conditions that a plan built now would have, with a dependency on only those catalog lookups that
+    /// `recording` captured.
     pub fn from_recording(
         scope: &StatementScope<'_>,
         recording: DependencyRecording<'_>,
@@ -101,7 +102,8 @@ pub struct CachedPlan {
     execution: Arc<Mutex<ExecutionSlot>>,
     generic_cost: GenericPlanCost,
     size_limits: TableSizeLimits,
-    /// If set, the plan is valid only in the transaction with this start time.
+    /// If set, the plan is valid only in the transaction with this start time, because it contains a constant such as
+    /// `'now'`.
     required_transaction_start_us: Option<i64>,
     custom_plan_stats: Mutex<CustomPlanStats>,
 }
@@ -148,8 +150,8 @@ impl CachedPlan {
     }
 }
 
-/// Returns `None` if building a custom plan failed because of the parameter values. A custom plan evaluates them even
-/// in branches that no row takes, so the generic plan may still succeed.
+/// Turns an error that the parameter values caused while building a custom plan into `None`. Custom planning evaluates
+/// expressions on those values even in branches that no row takes, so the generic plan may still succeed.
 pub fn ignore_parameter_value_errors<T>(custom: PgResult<T>) -> PgResult<Option<T>> {
     match custom {
         Err(error)
@@ -213,8 +215,8 @@ impl<'s> Transaction<'s> {
     }
 
     /// Validates a cached plan in `scope` and locks its tables. Returns whether it is still valid. If a lock is newly
-    /// acquired and the log has advanced, the scope is replaced with a fresh one, since the previous lock holder may
-    /// have changed the table.
+    /// acquired and the scope's snapshot is no longer current, the scope is replaced with a fresh one, since the
+    /// previous lock holder may have changed the table.
     pub fn revalidate_in_scope(
         self,
         cached: &CachedPlan,
@@ -245,8 +247,8 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// Plans a statement and builds a cache entry for it. The entry is `None` if the catalogs are being changed, so
-    /// that nothing can be cached.
+    /// Plans a statement and builds a cache entry for it. The entry is `None` if the catalogs are being changed,
+    /// because nothing can be cached then.
     pub fn plan_for_cache(
         self,
         plan: impl FnOnce() -> PgResult<PlannedStatement>,
@@ -256,7 +258,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// Like [`Transaction::plan_for_cache`], in a scope with a different search path or snapshot from the session's.
-    /// The entry is not marked as a prepared statement's (see [`CachedPlan::for_prepared_statement`]).
+    /// The cache entry is not marked as belonging to a prepared statement (see [`CachedPlan::for_prepared_statement`]).
     pub fn plan_for_cache_in_scope(
         self,
         look: impl Fn() -> PgResult<StatementScope<'s>>,

@@ -256,8 +256,8 @@ impl StatementScope<'_> {
         self.check_type_usage(types.map(|one| one.object))
     }
 
-    /// Checks USAGE on the types in an expression, unless it is a copy of a stored expression, such as a new partition
-    /// receives.
+    /// Checks USAGE on the types in an expression, unless it is a copy of a stored expression, such as the copy that a
+    /// new partition gets from its parent.
     ///
     /// # Errors
     /// `42501` if the role lacks the privilege.
@@ -479,7 +479,8 @@ fn writes_only_temp_tables(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<
 }
 
 impl Transaction<'_> {
-    /// Calls `run` to recreate a stored definition. This needs no USAGE on its types and no CREATE on its tablespace.
+    /// Calls `run` to recreate a stored definition. While it runs, the role needs no USAGE on the definition's types
+    /// and no CREATE on its tablespace.
     pub fn run_recreating_definition<T>(self, run: impl FnOnce() -> T) -> T {
         let before = self.state.is_recreating_definition.replace(true);
         let result = run();

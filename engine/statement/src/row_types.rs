@@ -20,8 +20,8 @@ use redoubt_version::is_built_in;
 pub type RowTypeRelations = Vec<Oid>;
 
 impl StatementScope<'_> {
-    /// Returns the row types that a query passes to or from routines, and the table row types of which it constructs
-    /// values.
+    /// Returns the row types that a query depends on: those that it passes to or receives from routines, and the table
+    /// row types whose values it constructs.
     pub fn query_row_types(&self, query: &mut Query) -> PgResult<RowTypeRelations> {
         let (mut passed, mut made, mut with_outputs) = (Vec::new(), Vec::new(), Vec::new());
         let is_users = |oid: &Oid| !is_built_in(*oid);
@@ -61,7 +61,7 @@ impl StatementScope<'_> {
         Ok(relations)
     }
 
-    /// Returns the row types that these types are or contain.
+    /// Returns the row types among `types`, and the row types nested inside any of `types`.
     pub fn contained_row_types(&self, mut types: Vec<Oid>) -> PgResult<RowTypeRelations> {
         let (catalog, mut seen, mut relations) = (self.catalog(), Vec::new(), Vec::new());
         while let Some(oid) = types.pop() {
@@ -100,7 +100,8 @@ impl StatementScope<'_> {
 
 impl Transaction<'_> {
     /// Waits for transactions that may be changing the columns of these relations, and returns whether it had to wait.
-    /// After the session's first use of a relation, it waits only for transactions that added or dropped a column.
+    /// Once the session has used a relation's row type, later calls wait only for transactions that added or dropped
+    /// one of its columns.
     pub fn wait_for_row_type_changes(self, relations: &[Oid]) -> PgResult<bool> {
         let (locks, backend, mode) =
             (self.session_info.shared.engine.locks(), &self.session_info.backend, LockMode::AccessShare);
@@ -143,8 +144,8 @@ impl Transaction<'_> {
         Ok(outcome == LockOutcome::NotAvailable)
     }
 
-    /// Whether this transaction has locked a table that stores the relation's row type. A transaction that adds or
-    /// drops a column of the type waits for the users of such tables.
+    /// Whether this transaction has locked a table that stores values of the relation's row type. A transaction that
+    /// adds or drops a column of that type waits for the transactions that use such tables.
     fn has_locked_table_with_row_type(self, relation: Oid) -> PgResult<bool> {
         let (scope, mut types) = (StatementScope::latest(self)?, Vec::new());
         for lock in self.session_info.shared.engine.locks().list_locks() {

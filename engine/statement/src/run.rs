@@ -37,7 +37,7 @@ pub struct PlannedStatement {
     pub columns: Arc<[OutputColumn]>,
     /// The functions that the statement calls and that not every role may execute.
     pub restricted_functions: Arc<[Oid]>,
-    /// The only user for whom the plan is valid, if it involves a table with row security.
+    /// The only user for whom the plan is valid. It is set if the plan involves a table with row security.
     pub only_for_user: Option<Oid>,
     /// The start time of the transaction that built the plan, if the statement has a relative constant such as `date
     /// 'today'`.
@@ -93,7 +93,7 @@ impl<'s> Transaction<'s> {
         self.plan_for_origin(statement, params, StatementOrigin::Client)
     }
 
-    /// Like [`Transaction::plan`], for a statement from either the client or the server itself.
+    /// Like [`Transaction::plan`], but `origin` says whether the client sent the statement or the server generated it.
     pub(crate) fn plan_for_origin(
         self,
         statement: &DmlStatement,
@@ -227,8 +227,9 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// Plans a client query and chooses its executor. `fraction` is the expected fraction of rows to be fetched, or 0
-    /// for all. `again` returns another copy of the query, for planning it for the other executor.
+    /// Plans a client query and chooses its executor (the row executor or DataFusion). `fraction` is the expected
+    /// fraction of rows to be fetched, or 0 for all. `again` returns another copy of the query, so that it can also be
+    /// planned for the other executor.
     pub fn plan_query(
         self,
         scope: &StatementScope<'_>,
@@ -304,7 +305,8 @@ impl<'s> Transaction<'s> {
         self.plan_routine_query(scope, query, params, None)
     }
 
-    /// Like [`Transaction::plan_for_row_executor`], for a statement whose text may be in the hint table.
+    /// Like [`Transaction::plan_for_row_executor`], but also looks up the statement's text in `pg_hint_plan`'s hint
+    /// table.
     pub fn plan_routine_query(
         self,
         scope: &StatementScope<'_>,
@@ -439,8 +441,8 @@ impl<'s> Transaction<'s> {
         RelationLock::new(scope, relid, mode)?.acquire(self.txn())
     }
 
-    /// Runs a statement without RETURNING that rules have rewritten. Each SELECT among the actions sends its own result
-    /// set, which only the simple query protocol supports.
+    /// Runs a statement that has no RETURNING and that rules have rewritten. Each SELECT among the rule actions sends
+    /// its own result set, which only the simple query protocol supports.
     pub fn run_rule_actions(
         self,
         scope: &StatementScope<'_>,
@@ -514,7 +516,7 @@ pub struct BoundParams<'a> {
     pub types: &'a [Oid],
     /// One value for each type.
     pub values: &'a [Datum],
-    /// In a routine, the same parameters with their variable names.
+    /// For a statement in a routine: the bound parameters, with the names of the variables that they stand for.
     variables: Option<&'a Params>,
 }
 

@@ -19,13 +19,15 @@ pub const ALL_ROWS: u64 = u64::MAX;
 /// A plan that has been started. Its tables are in use until it ends.
 ///
 /// It ends through [`finish`](Self::finish), [`close`](Self::close) or [`abort`](Self::abort), through an error of its
-/// own, or through a rollback of its subtransaction. An owner that fails may simply drop it, because a rollback
-/// follows. If a commit follows instead, that is a bug, which [`Transaction::check_statements_ended`] reports.
+/// own, or through a rollback of its subtransaction. Code that holds the statement and fails may simply drop it,
+/// because a rollback follows. If a commit follows instead, that is a bug, which
+/// [`Transaction::check_statements_ended`] reports.
 #[must_use]
 pub struct RunningStatement {
     execution: Box<Execution>,
     registration: StatementRegistration,
-    /// If set, rows are read with this snapshot instead of the scope's.
+    /// If set, rows are read with this snapshot instead of the snapshot of the statement scope in which they are
+    /// fetched.
     snapshot: Option<Snapshot>,
     fetched_row_count: u64,
     changes_rows: bool,
@@ -41,14 +43,14 @@ pub fn changes_rows(plan: &Plan) -> bool {
 }
 
 impl StatementScope<'_> {
-    /// Starts a plan whose tables are locked. A cached plan reuses the execution of its last run.
+    /// Starts a plan whose tables are locked. A cached plan reuses the executor state of its last run.
     #[inline]
     pub fn start_plan(&self, plan: &Arc<Plan>, params: &[Datum], owner: StatementOwner) -> RunningStatement {
         RunningStatement::new(self.tx, self.acquire_execution(plan, params), owner)
     }
 
-    /// Starts a plan, passes up to `limit` rows to `each`, and finishes it. Returns the row count of
-    /// [`RunningStatement::finish`].
+    /// Starts a plan, passes up to `limit` rows to `each`, and finishes it. Returns the number of rows changed or, for
+    /// a query, fetched (see [`RunningStatement::finish`]).
     ///
     /// # Errors
     /// Fails if the statement or `each` fails.
@@ -110,17 +112,19 @@ impl RunningStatement {
         }
     }
 
-    /// Records that the statement's rows are being stored in `table`, which is then also in use.
+    /// Records that the statement's rows are being stored in `table`, so that this table also counts as in use by the
+    /// statement.
     pub fn set_target_table(&mut self, table: Oid) {
         self.registration.set_target_table(table);
     }
 
-    /// Makes the statement read rows with `snapshot`, which is older than that of the scope it is fetched in.
+    /// Makes the statement read rows with `snapshot`, which is older than the snapshot of the statement scope in which
+    /// the rows are fetched.
     pub fn set_read_snapshot(&mut self, snapshot: Snapshot) {
         self.snapshot = Some(snapshot);
     }
 
-    /// Transfers the statement to the outer subtransaction in which its portal was bound.
+    /// Transfers the statement to the enclosing subtransaction at `level`, which is where its portal was bound.
     pub fn move_to_subtransaction(&mut self, level: usize) {
         self.registration.set_subtransaction_level(level);
     }
@@ -131,7 +135,8 @@ impl RunningStatement {
         tx.begin_auto_explain(&mut self.execution);
     }
 
-    /// Declares that all rows will be fetched with no other statement in between, so that some may be computed early.
+    /// Declares that all rows will be fetched with no other statement in between, so that the executor may compute rows
+    /// ahead of their fetch.
     #[inline]
     pub fn declare_fetch_all(&mut self) {
         self.execution.declare_fetch_all();
@@ -245,7 +250,7 @@ impl RunningStatement {
         self.finish_with_text(scope, None)
     }
 
-    /// Like [`finish`](Self::finish), with the text for `auto_explain` to log if it is not the client's.
+    /// Like [`finish`](Self::finish), but `auto_explain` logs `text`, if given, instead of the client's statement text.
     ///
     /// # Errors
     /// Same as [`finish`](Self::finish).
@@ -288,7 +293,7 @@ impl RunningStatement {
         self.changes_rows && !self.execution.is_done()
     }
 
-    /// Calls `run` with the execution and an executor context for `scope`.
+    /// Calls `run` with the statement's executor state and an executor context for `scope`.
     #[inline]
     pub(crate) fn run_executor<T>(
         &mut self,
@@ -308,7 +313,8 @@ impl RunningStatement {
         result
     }
 
-    /// Passes the execution to a part of the executor that drives the nodes itself: COPY FROM, or a foreign key action.
+    /// Passes the execution to a part of the executor that drives the plan's nodes itself: COPY FROM, or a foreign key
+    /// action.
     ///
     /// # Errors
     /// Returns any error from `run`. The statement is then aborted.

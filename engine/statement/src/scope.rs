@@ -30,15 +30,16 @@ pub struct StatementScope<'a> {
     /// catalogs at every isolation level, because older catalogs would be inconsistent with the transaction's own
     /// catalog changes.
     store: PageStore<'a>,
-    /// The catalogs as they were when the scope was created. A running plan's functions use these, as the plan does.
+    /// The catalogs as they were when the scope was created. A running plan and the functions that it calls both read
+    /// this version.
     initial_store: PageStore<'a>,
     /// The snapshot with which table rows are read.
     pub snapshot: Snapshot,
     /// The schemas that unqualified names are looked up in, in order.
     pub search_path: Vec<Oid>,
-    /// The `search_path` value and the role for which `path` was computed.
+    /// The `search_path` value and the role from which this scope's search path was computed.
     search_path_inputs: (Arc<[String]>, Oid),
-    /// The SQL functions that the statement has called, each with the role of its first call.
+    /// The SQL functions that the statement has called, each with the role that was current at its first call.
     called_functions: RefCell<Vec<(Oid, Oid)>>,
     /// State that the statement's functions cache between calls.
     pub(crate) function_cache: redoubt_functions::extension::StatementCache,
@@ -49,8 +50,8 @@ pub struct StatementScope<'a> {
     /// Whether this scope is for planning a query that enforces a constraint. At every isolation level, such a query
     /// excludes partitions whose detach is pending.
     pub(crate) is_for_constraint_query: bool,
-    /// Whether the scope's queries look for rows that violate constraints, so that the planner must not assume the
-    /// constraints hold.
+    /// Whether the scope's queries look for rows that violate constraints, in which case the planner must not assume
+    /// that the constraints hold.
     pub is_validating_constraints: bool,
 }
 
@@ -181,8 +182,8 @@ impl<'a> StatementScope<'a> {
         }
     }
 
-    /// Like [`StatementScope::current`], but reuses an earlier snapshot of the transaction if a new one would see
-    /// nothing more.
+    /// Like [`StatementScope::current`], but reuses an earlier snapshot of the transaction if a new snapshot would see
+    /// exactly the same data.
     pub fn with_reused_snapshot(tx: Transaction<'a>, earlier: Snapshot) -> PgResult<StatementScope<'a>> {
         if tx.txn().isolation() == Isolation::ReadCommitted && tx.txn().is_snapshot_current(&earlier) {
             return StatementScope::with_snapshots(tx, earlier, None);
@@ -249,7 +250,7 @@ impl<'a> StatementScope<'a> {
         run(&ExecContext { env: &self.env(), storage: &self.storage() })
     }
 
-    /// Returns the table access context for the row executor, without offloading to DataFusion.
+    /// Returns the context through which the row executor accesses tables. It does not offload any work to DataFusion.
     #[inline]
     pub fn storage(&self) -> Storage<'_> {
         Storage {
@@ -267,14 +268,16 @@ impl<'a> StatementScope<'a> {
         self.catalog().relation_by_oid(oid)?.ok_or_else(|| crate::open::missing_relation_error(oid))
     }
 
-    /// Whether the row snapshot predates a partition's pending detach, and so still sees it as attached.
+    /// Whether the snapshot used to read table rows predates a partition's pending detach, and so still sees the
+    /// partition as attached.
     pub(crate) fn sees_partition_as_attached(&self, partition: Oid) -> PgResult<bool> {
         let rows: Vec<redoubt_catalog::rows::PgInherits> =
             self.probe_at_snapshot(redoubt_catalog::index_oids::INHERITS_RELID, partition)?;
         Ok(rows.iter().any(|row| !row.inhdetachpending))
     }
 
-    /// Returns an object's rows in a catalog, as seen by the snapshot with which table rows are read.
+    /// Looks up the OID `object` in the catalog index `index`. The catalog is read with the statement's snapshot for
+    /// table rows, not with the catalog snapshot.
     pub(crate) fn probe_at_snapshot<R: redoubt_catalog::rows::CatalogRow>(
         &self,
         index: Oid,
@@ -309,14 +312,14 @@ impl<'a> StatementScope<'a> {
         }
     }
 
-    /// Swaps the scope's list of called SQL functions with `calls`. This lets a statement keep the list when its rows
-    /// are fetched in a series of scopes.
+    /// Swaps the scope's list of called SQL functions with `calls`. This lets a statement keep one list when each fetch
+    /// of its rows uses a new scope.
     pub fn swap_called_functions(&self, calls: &mut Vec<(Oid, Oid)>) {
         std::mem::swap(&mut *self.called_functions.borrow_mut(), calls);
     }
 
-    /// Whether the statement called this function as a role other than the current one. The body of a FOR loop, for
-    /// example, may change the role.
+    /// Whether the statement has called this function as a role other than the current one. The role can change during
+    /// a statement, for example in the body of a FOR loop.
     pub fn has_called_as_another_role(&self, function: Oid) -> bool {
         self.called_functions
             .borrow()
@@ -347,8 +350,8 @@ impl<'a> StatementScope<'a> {
         Ok(())
     }
 
-    /// Builds the search path from the existing schemas in `search_path`. `pg_catalog` comes first unless it is listed,
-    /// and the temporary schema comes before that.
+    /// Builds the search path from the existing schemas in `search_path`. `pg_catalog` is put first unless it is listed
+    /// explicitly, and the temporary schema is put before `pg_catalog`.
     #[cold]
     fn compute_search_path(&mut self) -> PgResult<()> {
         // Refresh the superuser flag: the catalogs or the user have changed, perhaps through another session's ALTER

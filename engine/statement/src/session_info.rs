@@ -15,7 +15,8 @@ use std::sync::Arc;
 pub struct SessionInfo {
     /// The state shared by all sessions.
     pub shared: Arc<SharedState>,
-    /// The engine's transaction manager, with a reference count for this session.
+    /// This session's handle to the engine's transaction manager. It has its own reference count, which no other
+    /// session updates.
     pub txn_manager: redoubt_txn::TxnManager,
     /// The connection's per-backend state in the transaction manager.
     pub backend: Arc<Backend>,

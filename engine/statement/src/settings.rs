@@ -80,7 +80,7 @@ impl SettingSource {
     }
 }
 
-/// The value of a custom parameter that has been mentioned but has no value.
+/// The value of a custom parameter that the session knows by name but that is not currently set.
 const UNSET_CUSTOM_VALUE: (Value, SettingSource) = (Value::Text(String::new()), SettingSource::Default);
 
 /// All parameters of one session.
@@ -89,7 +89,7 @@ pub struct Settings {
     values: Vec<(Value, SettingSource)>,
     reset_values: Vec<(Value, SettingSource)>,
     custom_values: BTreeMap<String, (Value, SettingSource)>,
-    /// The values that RESET gives to custom parameters, where those are not empty.
+    /// The values that RESET gives to custom parameters, for those whose reset value is not the empty string.
     custom_reset_values: BTreeMap<String, (Value, SettingSource)>,
     undo_stack: Vec<UndoEntry>,
     formats: Arc<FormatSettings>,
@@ -201,7 +201,7 @@ impl Settings {
         self.queue_report(parameter);
     }
 
-    /// Whether the transaction modes already equal the defaults with which the next transaction begins.
+    /// Whether the current transaction's modes already equal the defaults with which the next transaction will begin.
     #[inline]
     pub(crate) fn has_default_transaction_modes(&self) -> bool {
         use Parameter as P;

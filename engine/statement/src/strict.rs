@@ -1,7 +1,7 @@
 //! `redoubt.strict`, and the rules that it imposes on the names of custom settings.
 //!
-//! A cached plan is valid for only one state of the settings, so a plan built with the setting off never runs with it
-//! on.
+//! A cached plan is valid for only one state of the settings, so a plan built while `redoubt.strict` was off never runs
+//! while it is on.
 
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
@@ -18,7 +18,8 @@ impl Transaction<'_> {
             .is_rejected(self.settings.bool(Parameter::Strict) && !self.state.is_recreating_definition.get())
     }
 
-    /// Checks the name of a setting that the server does not define.
+    /// Checks that `name` is a valid name for a custom setting, which is one that the server does not define. Only
+    /// strict mode imposes rules.
     pub fn check_custom_setting_name(self, name: &str) -> PgResult<()> {
         if !self.rejects_leniency(Leniency::CustomSettingNames) || !name.contains('.') {
             return Ok(());
@@ -33,7 +34,8 @@ impl Transaction<'_> {
         Err(PgError::new(code::INVALID_NAME, invalid_name_message(name)).detail(detail))
     }
 
-    /// Records a use of PL/pgSQL. The first use reserves the prefix of its settings.
+    /// Records a use of PL/pgSQL. In strict mode, the first use reserves the prefix `plpgsql.`, so that it cannot be
+    /// used for custom settings.
     pub fn load_plpgsql(self) {
         if self.state.has_loaded_plpgsql.replace(true) || !self.rejects_leniency(Leniency::CustomSettingNames)
         {

@@ -32,14 +32,15 @@ pub struct TempSchemaNumbers(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
 /// A session's state for temporary objects.
 #[derive(Default)]
 pub struct TemporaryState {
-    /// The schema's number and name, assigned on first use.
+    /// The temporary schema's number and name, assigned on first use.
     schema: RefCell<Option<(u32, Arc<str>)>>,
     /// The ON COMMIT action of each table, in creation order. Entries of dropped tables are removed at the next commit.
     pub on_commit_actions: RefCell<Vec<(Oid, OnCommit)>>,
 }
 
 impl TempSchemaNumbers {
-    /// Allocates the smallest number that is free for a snapshot that sees commits up to LSN `seen`.
+    /// Allocates the smallest temporary schema number that is free as seen by a snapshot that includes the commits up
+    /// to LSN `seen`.
     fn allocate(&self, seen: Lsn) -> u32 {
         let mut numbers = self.0.lock();
         let is_free = |number: &u32| {
@@ -110,7 +111,8 @@ impl Transaction<'_> {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
     }
 
-    /// Prevents every existing temporary schema of this database from being assigned to a session.
+    /// Reserves the temporary schemas that already exist in this database, so that none of them is assigned to a
+    /// session.
     pub fn reserve_existing_temp_schemas(self) -> PgResult<()> {
         let schemas = StatementScope::current(self)?.catalog().scan::<PgNamespace>()?;
         let numbers = schemas
@@ -120,7 +122,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Releases the session's temporary schema, which a commit has emptied, for use by another session.
+    /// Releases the session's temporary schema for use by another session. `empty_since` is the LSN of the commit that
+    /// emptied it.
     pub fn release_temporary_schema(self, empty_since: Lsn) {
         if let Some((number, _)) = self.state.temporary_objects.schema.take() {
             self.session_info.shared.temp_schema_numbers.release(number, empty_since);

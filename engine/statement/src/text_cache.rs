@@ -32,7 +32,7 @@ pub(crate) struct TextPlanCache {
     /// For each normalized statement text (the text without its literals), a bit mask of the literals that become
     /// parameters. `None` if the text has been seen only once.
     literal_masks: BoundedTextMap<Option<u128>>,
-    /// The plans, keyed by normalized statement text and by the literals that do not become parameters.
+    /// The cached plans, keyed by normalized statement text and by those literals that are not turned into parameters.
     plans: BoundedTextMap<TextPlanState>,
 }
 
@@ -40,7 +40,8 @@ enum TextPlanState {
     /// The statement has been seen only once, so no plan is cached yet. Most statements never recur.
     SeenOnce,
     Planned(Box<ParameterizedPlan>),
-    /// The statement cannot be planned with parameters while these conditions hold.
+    /// The statement's literals cannot be replaced by parameters, so no plan is cached. This holds while the given
+    /// `PlanConditions` are unchanged.
     Uncacheable(PlanConditions),
 }
 
@@ -54,8 +55,8 @@ struct ParameterizedPlan {
 }
 
 impl<'s> Transaction<'s> {
-    /// Returns a cached plan for a statement sent as text, or `None` if it must be planned as written. The session must
-    /// be in a transaction.
+    /// Returns a cached plan for a statement sent as text, or `None` if the statement must be planned with its literals
+    /// as written. The session must be in a transaction.
     pub fn cached_plan_for_text(
         self,
         text: &str,
@@ -220,7 +221,8 @@ fn plan_parameterized(
     })))
 }
 
-/// Compiles the calls that depend only on parameters and may fail, for evaluation over a row of the parameter values.
+/// Compiles the function calls that depend only on the statement's parameters and may fail, so that they can be
+/// evaluated over a row of the parameter values.
 fn compile_literal_expressions(
     scope: &StatementScope<'_>,
     query: &Query,
@@ -259,7 +261,7 @@ fn compile_literal_expressions(
     Ok(Some(RowEvaluator::new(program)))
 }
 
-/// Converts the literals that became parameters to values of the parameters' types.
+/// Converts the literals that the plan cache replaced with parameters into values of those parameters' types.
 fn literal_values(
     scope: &StatementScope<'_>,
     types: &[Oid],

@@ -37,7 +37,7 @@ impl<T> BoundedTextMap<T> {
         self.entries.remove(text);
     }
 
-    /// Stores a value for a text, unless the text is too long.
+    /// Stores a value for a statement text, unless the text is too long.
     pub fn insert(&mut self, text: String, value: T) {
         if text.len() > MAX_TEXT_BYTES {
             return;

@@ -66,16 +66,18 @@ pub struct StatementState {
     pub(crate) security_definer_depth: Cell<u32>,
     /// Whether a security-restricted operation is running that was requested by a role other than the table's owner.
     pub(crate) is_restricted_for_other_owner: Cell<bool>,
-    /// Whether a stored definition is being recreated from its SQL.
+    /// Whether an object's stored definition is being recreated from its SQL, in which case some privilege checks are
+    /// skipped.
     pub is_recreating_definition: Cell<bool>,
-    /// The function call depth at which plans are being built that will not be run, if any. Such plans may write even
-    /// in a READ ONLY transaction.
+    /// While plans that will not be run are being built, the function call depth at which that happens. Such plans may
+    /// contain writes even in a READ ONLY transaction.
     pub(crate) plan_only_depth: Cell<Option<u32>>,
-    /// `Some` while notices are suppressed, during trial planning or a rebuild after eviction. The value is whether a
-    /// notice has been suppressed.
+    /// `Some` while notices are suppressed, which happens while a plan is built as a trial or rebuilt after eviction
+    /// from the cache. The value is whether any notice has been suppressed so far.
     pub(crate) notice_suppression: Cell<Option<bool>>,
     /// Whether a function has read session state other than the format settings. If that happens during analysis, the
-    /// query tree cannot be rebuilt identically, so it is not evicted. See [`crate::cached_analysis`].
+    /// query tree cannot be rebuilt identically, so the tree is never evicted from the cache. See
+    /// [`crate::cached_analysis`].
     pub(crate) has_read_session_state: Cell<bool>,
     /// The nesting depth of running function calls.
     pub call_depth: Cell<u32>,
@@ -219,8 +221,8 @@ impl<'s> Transaction<'s> {
         self.txn.get().expect("a statement runs inside a transaction")
     }
 
-    /// Returns the underlying transaction, for callers that may take its first snapshot. Before that snapshot, a
-    /// serializable transaction is given its READ ONLY and DEFERRABLE modes and its predicate lock limits.
+    /// Returns the underlying transaction, for callers that may take its first snapshot. If it is serializable and has
+    /// no snapshot yet, first gives it its READ ONLY and DEFERRABLE modes and its predicate lock limits.
     pub fn txn_for_snapshot(self) -> &'s Txn {
         let (txn, settings) = (self.txn(), self.settings);
         if txn.isolation() == Isolation::Serializable && !txn.has_taken_snapshot() {
@@ -265,8 +267,8 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    /// Whether a procedure called by the client may commit or roll back. Inside a transaction block, only the client
-    /// may.
+    /// Whether a procedure called by the client may commit or roll back. It may not inside a transaction block, which
+    /// only the client can end.
     pub fn may_end_transactions(self) -> bool {
         !self.block.is_atomic() && self.state.call_depth.get() == 0
     }

@@ -56,7 +56,8 @@ impl TriggerState {
 
 /// The data that a trigger function receives when its trigger fires (PostgreSQL's `TriggerData`).
 pub struct TriggerData<'a> {
-    /// The scope for the call. It sees the current catalogs, but its snapshot and search path may be older.
+    /// The statement scope for the trigger call. It sees the current catalogs, but its snapshot and search path may be
+    /// older.
     pub scope: &'a StatementScope<'a>,
     /// The `pg_trigger` row of the trigger that fired.
     pub trigger: &'a PgTrigger,
@@ -72,7 +73,8 @@ pub struct TriggerData<'a> {
     pub new: Datum,
     /// The physical locations of the `OLD` and `NEW` rows.
     pub row_tids: RowTids,
-    /// The transition tables that the trigger declares. Each has the type of an array of the table's rows.
+    /// The transition tables that the trigger declares: the name, type and contents of each. The contents are an array
+    /// of the table's rows.
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
 }
 
@@ -193,8 +195,9 @@ impl Transaction<'_> {
     }
 }
 
-/// Replaces the virtual generated columns in a WHEN condition with their expressions. A condition sees the values of
-/// virtual columns, and of the stored generated columns that it names, even where the trigger function does not.
+/// Replaces the virtual generated columns in a trigger's WHEN condition with their expressions. The condition can read
+/// virtual columns, and any stored generated columns that it names, even when their values are not available to the
+/// trigger function.
 fn expand_virtual_columns(
     scope: &StatementScope<'_>,
     condition: &mut Expr,

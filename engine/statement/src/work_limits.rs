@@ -54,8 +54,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Returns the size limit for the temporary files that store query results. Release 0.5.0 kept results in memory,
-    /// so the limit must allow anything that would have fit there.
+    /// Returns the size limit for the temporary files that store query results. For compatibility with release 0.5.0,
+    /// which kept results in memory, the limit must allow any result that would have fit in memory.
     #[cold]
     fn result_file_limit_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
         (!self.rejects_leniency(Leniency::StoredRowsBeyondFileLimit))

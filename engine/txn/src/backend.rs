@@ -190,7 +190,7 @@ impl Backend {
         Lsn::new(self.acknowledged_lsn.load(Ordering::Relaxed))
     }
 
-    /// Records that any further output to the client implies that the log is durable up to `lsn`.
+    /// Records that the client may assume, from any further output, that the log is durable up to `lsn`.
     #[inline]
     pub fn record_acknowledged_lsn(&self, lsn: Lsn) {
         if lsn > self.acknowledged_lsn() {

@@ -51,13 +51,14 @@ struct ChangeLogState {
     state_store: ReplicationStateStore,
     slots: BTreeMap<String, slots::Slot>,
     origins: BTreeMap<u32, origins::OriginProgress>,
-    /// For each running transaction that has already written some of its changes to the log, the first page that holds
-    /// them.
+    /// For each running transaction that has already written some of its changes to the change log, the first page that
+    /// holds them.
     first_page_by_running_xid: BTreeMap<Xid, u64>,
     last_commit_lsn: Lsn,
 }
 
-/// The logged changes of a running transaction. Stored as part of a prepared transaction's record.
+/// The changes that a running transaction has recorded for the change log. If the transaction is prepared, they are
+/// stored as part of its prepare record.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct PendingChanges {
     database: u32,
@@ -65,7 +66,7 @@ pub(crate) struct PendingChanges {
     last_piece: Option<ChangeLogPosition>,
     /// The LSN of the last change.
     last_lsn: u64,
-    /// The LSN of the last change that clients see as an event: a row change, a truncation or a message.
+    /// The LSN of the last change that replication clients see as an event: a row change, a truncation or a message.
     #[serde(skip)]
     last_event_lsn: u64,
     buffer: Vec<u8>,
@@ -137,7 +138,7 @@ impl TxnManager {
             .store(bytes.unwrap_or(u64::MAX) / PAGE_BYTES as u64, Ordering::Relaxed);
     }
 
-    /// Appends an empty record, so that the next change gets its own LSN.
+    /// Appends an empty redo record, so that the next logged change gets an LSN of its own.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -149,7 +150,8 @@ impl TxnManager {
         state.ring().fragment_item(None, &[]).append(&log.space)
     }
 
-    /// Logs a non-transactional change in a database that has or had a slot. Returns its end LSN.
+    /// Adds a non-transactional change to the change log, for a database that has or had a replication slot. Returns
+    /// the change's end LSN.
     ///
     /// # Errors
     /// Same as [`Txn::log_change`].
@@ -193,7 +195,7 @@ impl ChangeLog {
         }
     }
 
-    /// Loads the log, slots and origins that earlier writers have stored.
+    /// Loads the change log, replication slots and replication origins that earlier writer instances have stored.
     pub(crate) fn recover(&self) -> PgResult<()> {
         let mut state = self.state.lock();
         *state = ChangeLogState { ring: PageRing::open(&self.space)?, ..ChangeLogState::default() };
@@ -214,7 +216,8 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// Decides whether a transaction logs its changes. Called when it is assigned its ID.
+    /// Decides whether a transaction writes its changes to the change log. Called when the transaction is assigned its
+    /// ID.
     pub(crate) fn begin(&self, backend: &Backend) {
         backend.logs_changes.store(self.is_enabled.load(Ordering::SeqCst), Ordering::Relaxed);
     }

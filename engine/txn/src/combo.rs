@@ -29,8 +29,8 @@ impl From<CommandId> for RowCommand {
 /// The (`cmin`, `cmax`) pairs of a connection's current transaction.
 #[derive(Default)]
 pub(crate) struct ComboCommands {
-    /// An exclusive upper bound on the command IDs in all pairs, or zero if there are none. Most visibility checks need
-    /// only this, and take no lock.
+    /// An exclusive upper bound on the command IDs in all (`cmin`, `cmax`) pairs, or zero if there are none. Most
+    /// visibility checks need only this bound, and so take no lock.
     command_id_bound: AtomicU64,
     table: Mutex<ComboTable>,
 }
@@ -57,7 +57,8 @@ impl ComboCommands {
         if command.is_combo { self.lookup_pair(command.number).1 } else { CommandId::new(command.number) }
     }
 
-    /// Whether a version is known to have been both inserted and deleted before `command`, without looking up its pair.
+    /// Whether a row version is known to have been both inserted and deleted before `command`, without looking up the
+    /// (`cmin`, `cmax`) pair of its combo command ID.
     #[inline]
     pub(crate) fn is_combo_before_command(&self, stored: RowCommand, command: CommandId) -> bool {
         stored.is_combo && self.command_id_bound.load(Ordering::Relaxed) <= command.get().into()

@@ -18,8 +18,8 @@ pub fn mark_time(space: &Space) -> PgResult<()> {
     space.log_time_mark(now_us())
 }
 
-/// Like [`mark_time`], but does nothing if the last mark is recent. For frequent changes that are harmless if a restore
-/// includes them too early.
+/// Like [`mark_time`], but does nothing if the last time mark is recent. Use this for frequent changes where it is
+/// harmless if a point-in-time restore includes one from slightly after its target time.
 ///
 /// # Errors
 /// Returns any error from the volume.

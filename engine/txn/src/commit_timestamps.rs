@@ -1,4 +1,4 @@
-//! Stores the time and origin of each commit, for `track_commit_timestamp` (`README.md`).
+//! Stores the time and replication origin of each commit, for `track_commit_timestamp` (`README.md`).
 //!
 //! A *period* lasts from turning the setting on to turning it off. A header page records the start of the current
 //! period and the last commit. The other pages have an entry for each transaction ID of the period.
@@ -20,7 +20,7 @@ use crate::xid::Xid;
 const ENTRIES_RELATION_KEY: RelKey = RelKey::main(COMMIT_TIMESTAMPS_NODE);
 const HEADER_RELATION_KEY: RelKey = RelKey { node: COMMIT_TIMESTAMPS_NODE, fork: Fork::Overflow };
 
-/// The size of an entry: a time and an origin. An all-zero entry is empty.
+/// The size of one commit timestamp entry: a time and a replication origin. An all-zero entry is empty.
 const ENTRY_BYTES: usize = 12;
 const XIDS_PER_PAGE: u64 = 672;
 /// The offset of the entries on a commit timestamp page. They are preceded by the page's first transaction ID, which is
@@ -50,12 +50,12 @@ pub struct CommitTimestamp {
     pub origin: u32,
 }
 
-/// The origin of a session's transactions, if it applies changes from another server.
+/// The replication origin of a session's transactions, if the session applies changes from another server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommitOrigin {
     /// The ID of the replication origin or subscription, or 0 for none.
     pub id: u32,
-    /// The commit time at the origin, which is recorded instead of the local time.
+    /// The commit time on the origin server, which is recorded instead of the local time.
     pub time_us: Option<i64>,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct TimestampTracker {
 pub(crate) struct PendingTimestamp<'a> {
     tracker: &'a TimestampTracker,
     page: PinnedPage,
-    /// The transaction, and those of its subtransactions that are on the same page.
+    /// The IDs of the transaction and of those subtransactions whose timestamps are on the same page.
     xids: &'a [Xid],
     timestamp: CommitTimestamp,
 }
@@ -217,11 +217,11 @@ impl TimestampTracker {
         Ok(Self { period, header, entries, retained_xids, extension_lock: Mutex::new(()) })
     }
 
-    /// Prepares the timestamps for a commit of `xids` (sorted, starting with the top-level transaction). Returns `None`
-    /// if the transaction began before tracking was turned on.
+    /// Prepares the commit timestamps for a commit of `xids` (sorted, starting with the top-level transaction). Returns
+    /// `None` if the transaction began before tracking was turned on.
     ///
-    /// The entries of the subtransactions may span more pages than the commit's mini-transaction can hold, so all pages
-    /// but the first are written now.
+    /// The timestamp entries of the subtransactions may span more pages than the commit's mini-transaction can hold, so
+    /// all pages but the first are written now.
     pub(crate) fn prepare_commit<'a>(
         &'a self,
         space: &Space,
@@ -274,8 +274,8 @@ impl TimestampTracker {
 }
 
 impl PendingTimestamp<'_> {
-    /// The number of pages that writing the timestamp adds to the commit's mini-transaction: the header and one page of
-    /// entries.
+    /// The number of pages that writing the commit timestamp adds to the commit's mini-transaction: the header page and
+    /// one page of entries.
     pub(crate) const MTR_PAGE_COUNT: usize = 2;
 
     pub(crate) fn max_mtr_bytes(&self) -> usize {

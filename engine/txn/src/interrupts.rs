@@ -24,7 +24,7 @@ pub enum Interrupt {
     IdleSessionTimeout = 16,
     /// The client has disconnected.
     ClientGone = 32,
-    /// On a read replica: the session has blocked replay with a lock for too long, or its database was dropped.
+    /// On a read replica: the session has held a lock that blocks replay for too long, or its database was dropped.
     RecoveryConflict = 64,
     /// On a read replica: the writer no longer retains the row versions that the session's snapshots need.
     SnapshotTooOld = 128,

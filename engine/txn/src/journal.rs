@@ -27,12 +27,12 @@ pub struct CommitEffects {
 pub struct TxnOutcomes {
     /// The committed transactions, with their commit LSNs.
     pub commits: Vec<(Xid, u64)>,
-    /// The transaction ID below which all transactions have ended. Those that are not in `commits` have aborted, or
-    /// committed earlier.
+    /// The transaction ID below which all transactions have ended. Such a transaction that is not in `commits` has
+    /// aborted, or committed before the LSN range that these outcomes cover.
     pub settled: u64,
     /// The next transaction ID to be assigned. No transaction with this ID or a higher one has committed.
     pub next_xid: u64,
-    /// The time of the last of the commits, in microseconds since 2000-01-01.
+    /// The time of the last commit in `commits`, in microseconds since 2000-01-01.
     pub commit_time_us: Option<i64>,
     /// The combined effects of all the commits.
     pub effects: CommitEffects,
@@ -76,14 +76,14 @@ impl TxnManager {
     }
 
     /// Advances and returns the transaction ID below which all transactions have ended. Each of them has aborted, or
-    /// has committed at or below any VDL that is read after this call.
+    /// has committed at or below any volume durable LSN (VDL) that is read after this call.
     pub fn settled_watermark(&self) -> Xid {
         self.inner.advance_watermark_fully();
         Xid::new(self.inner.settled_watermark.load(Ordering::Acquire))
     }
 
-    /// Removes and returns the commits up to `vdl` that have not been sent to the read replicas. `settled` comes from
-    /// [`TxnManager::settled_watermark`], and `vdl` must have been read after it.
+    /// Removes and returns the commits up to `vdl` that have not been sent to the read replicas. `settled` must be a
+    /// result of [`TxnManager::settled_watermark`], and `vdl` must have been read after that call.
     pub fn take_outcomes(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
         let mut outcomes =
             TxnOutcomes { settled: settled.get(), next_xid: self.next_xid().get(), ..TxnOutcomes::default() };

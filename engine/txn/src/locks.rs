@@ -100,7 +100,8 @@ impl LockMode {
         (self as u8) < Self::ShareUpdateExclusive as u8
     }
 
-    /// Whether this mode conflicts with at least one weak mode.
+    /// Whether this is a strong mode: one that conflicts with at least one of the weak modes, which can use the fast
+    /// path.
     const fn is_strong(self) -> bool {
         (self as u8) > Self::ShareUpdateExclusive as u8
     }
@@ -152,7 +153,7 @@ pub enum LockTag {
         /// OID of the relation.
         relation: u32,
     },
-    /// A row version, locked while a transaction is queued for it.
+    /// A row version. It is locked by a transaction that is queued to modify or lock the row.
     Tuple {
         /// OID of the database.
         database: u32,
@@ -199,7 +200,8 @@ pub enum LockTag {
 }
 
 impl LockTag {
-    /// Whether weak locks on this object can use the fast path.
+    /// Whether weak locks on this object can use the fast path, which records them in the backend instead of the shared
+    /// lock table.
     const fn has_fast_path(&self) -> bool {
         matches!(self, Self::Relation { .. })
     }

@@ -39,7 +39,8 @@ pub struct TxnManager {
     pub(crate) inner: Arc<Handle>,
 }
 
-/// A reference to the manager's state. Its alignment gives the enclosing `Arc`'s reference count its own cache line.
+/// A reference to the transaction manager's state. It is aligned so that, when it is wrapped in another `Arc`, that
+/// `Arc`'s reference count gets its own cache line.
 #[repr(align(64))]
 pub(crate) struct Handle(Arc<TxnManagerState>);
 
@@ -203,8 +204,9 @@ impl TxnManager {
         Ok(self.snapshot_without_waiting(backend, command))
     }
 
-    /// Like [`TxnManager::take_snapshot`], but does not wait for the commits that the connection encountered on rows to
-    /// become durable. The snapshot includes them anyway, so its LSN may be above VDL.
+    /// Like [`TxnManager::take_snapshot`], but does not wait for durability of the commits that the connection
+    /// encountered on rows. The snapshot includes those commits anyway, so its LSN may be above the volume durable LSN
+    /// (VDL).
     pub(crate) fn take_non_durable_snapshot(
         &self,
         backend: &Arc<Backend>,
@@ -482,7 +484,8 @@ impl TxnManagerState {
         self.release_resources(backend, xids, commit.unwrap_or_default());
     }
 
-    /// Releases a transaction's resources, after the table has recorded its end. `lsn` is the commit's LSN, or zero.
+    /// Releases a transaction's resources, after the transaction table has recorded its end. `lsn` is the commit's LSN,
+    /// or zero.
     pub(crate) fn release_resources(&self, backend: &Arc<Backend>, xids: &[Xid], lsn: Lsn) {
         backend.top_xid.store(0, Ordering::Release);
         backend.combo_commands.clear();

@@ -48,11 +48,13 @@ pub(crate) struct PreparedTransactions {
     store: PrepareRecordStore,
 }
 
-/// A prepared transaction in the registry. Both fields are `None` while its global identifier is only reserved.
+/// An entry in the registry of prepared transactions. Both fields are `None` while the global identifier is reserved
+/// but the transaction is not yet prepared.
 #[derive(Default)]
 struct PreparedEntry {
     info: Option<PreparedInfo>,
-    /// The transaction's resources, or `None` once a session has started to commit or roll it back.
+    /// The prepared transaction's backend and other resources, or `None` once a session has started to commit or roll
+    /// it back.
     resources: Option<PreparedResources>,
 }
 
@@ -193,8 +195,8 @@ impl TxnManager {
         Ok(lsn)
     }
 
-    /// Recovers the prepared transactions and replication slots of earlier writers, and marks their other running
-    /// transactions as aborted. `version_at` reads the header of a row version.
+    /// Recovers the prepared transactions and replication slots of earlier writer instances, and marks the other
+    /// transactions that were running on them as aborted. `version_at` reads the header of a row version.
     ///
     /// # Errors
     /// `XX001` for a corrupt record, or an error from the volume.

@@ -21,8 +21,8 @@ pub enum Command {
     Copy,
 }
 
-/// A command and the one-based number of one of its progress parameters. The constants are named after the view's
-/// columns, and the view translates phases and kinds to text.
+/// A command and the one-based number of one of its progress parameters. The constants are named after the columns of
+/// the command's `pg_stat_progress_*` view, which translates the numbers of phases and kinds to text.
 #[derive(Clone, Copy, Debug)]
 pub struct ProgressParam(Command, usize);
 
@@ -94,7 +94,7 @@ impl Progress {
         self.params[param.1 - 1].load(Relaxed)
     }
 
-    /// Returns the relation and the parameters, if `command` is in progress.
+    /// Returns the OID of the command's relation and its progress parameters, if `command` is in progress.
     pub fn read_if_running(&self, command: Command) -> Option<(u32, [i64; PARAM_COUNT])> {
         (self.command.load(Acquire) == command as u8)
             .then(|| (self.relation.load(Relaxed), self.params.each_ref().map(|param| param.load(Relaxed))))

@@ -1,5 +1,5 @@
-//! Transactions on a read replica. It runs no writing transactions itself, and receives the outcomes of the writer's
-//! from the replication stream.
+//! Transactions on a read replica. A replica runs no writing transactions itself, and receives the outcomes of the
+//! writer's transactions from the replication stream.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,8 +19,8 @@ use crate::xid::Xid;
 pub(crate) const WRITER_BACKEND: BackendId = BackendId::new(u32::MAX - 1);
 
 impl TxnManager {
-    /// Records the outcomes of the writer's transactions. Call this after their records were applied and before a
-    /// snapshot includes them.
+    /// On a read replica, records the outcomes of the writer's transactions. Call this after their redo records were
+    /// applied and before a snapshot includes them.
     ///
     /// # Errors
     /// `XX001` if a transaction commits that was not running.
@@ -75,8 +75,9 @@ impl TxnManager {
         }
     }
 
-    /// Acquires, on a read replica, the ACCESS EXCLUSIVE locks that the writer's commits up to `vdl` held. While a lock
-    /// is unavailable, calls `on_wait` every `interval` with the process IDs of its holders.
+    /// Acquires, on a read replica, the ACCESS EXCLUSIVE locks that were held by the transactions that the writer
+    /// committed up to `vdl`. While a lock is unavailable, calls `on_wait` every `interval` with the process IDs of its
+    /// holders.
     pub fn lock_for_replay(
         &self,
         tags: &[LockTag],

@@ -78,8 +78,8 @@ pub struct RowKey {
 /// locked, and pruning calls [`RowLocks::clear_locks`] for each version that it removes.
 pub struct RowLocks {
     shards: Box<[Mutex<Shard>]>,
-    /// For each row hash and mode, the LSN of the last commit that released such a lock. The commit may not be durable
-    /// yet, but a transaction that the lock would have blocked must see it.
+    /// For each row hash and lock mode, the LSN of the last commit that released such a lock. That commit may not be
+    /// durable yet, but a transaction that the lock would have blocked must see the commit.
     release_lsns: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
     /// The number of [`RowTile`]s (groups of row positions) that have locks, over all shards. While it is zero,
     /// checking a row for locks costs only one memory load.
@@ -285,7 +285,7 @@ impl RowLocks {
         self.release_lsns_for(key)[mode as usize].fetch_max(commit.get(), Ordering::AcqRel);
     }
 
-    /// Makes `txn` depend on the commits that released conflicting locks on the row.
+    /// Makes `txn` depend on the durability of the commits that released conflicting locks on the row.
     fn depend_on_releasing_commits(&self, txn: &Txn, key: RowKey, mode: RowLockMode) {
         let mut last = 0;
         for (lsn, other) in self.release_lsns_for(key).iter().zip(&RowLockMode::ALL) {

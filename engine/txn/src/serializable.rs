@@ -50,7 +50,8 @@ pub struct PredicateLock {
     pub relation: TableId,
     /// The part of the relation that the lock covers.
     pub extent: PredicateLockExtent,
-    /// The process ID of the session that took the lock, or 0 for prepared and summarized transactions.
+    /// The process ID of the session that took the lock. It is 0 for a prepared transaction, and for the shared locks
+    /// that summarize older committed transactions.
     pub pid: i32,
     /// The virtual transaction ID: the backend ID and the transaction's local number.
     pub virtual_xid: (u32, u32),
@@ -104,7 +105,8 @@ impl SerializableTxn {
         serial
     }
 
-    /// Restores a transaction that an earlier writer prepared, with locks on the tables that it had read.
+    /// Restores a transaction that an earlier writer instance prepared, with predicate locks on the tables that the
+    /// transaction had read.
     pub(crate) fn recover(
         inner: &TxnManagerState,
         backend: &Backend,
@@ -132,8 +134,8 @@ impl SerializableTxn {
         inner.conflict_graph.lock().pre_commit_check(self, inner.space.pool().vdl())
     }
 
-    /// Ends the transaction in the conflict graph, after the transaction table has recorded its end. A commit without a
-    /// record has LSN zero.
+    /// Ends the transaction in the conflict graph, after the transaction table has recorded its end. A commit that
+    /// wrote no log record has LSN zero.
     pub(crate) fn end(self: &Arc<Self>, inner: &TxnManagerState, commit: Option<Lsn>) {
         let mut graph = inner.conflict_graph.lock();
         match commit {
@@ -177,7 +179,8 @@ impl SerializableTxn {
     }
 }
 
-/// Tracks a serializable transaction's reads of one table. It never waits, and may be used under a page's latch.
+/// Tracks a serializable transaction's reads of one table. Its methods never wait, and may be called under a page's
+/// latch.
 #[derive(Clone, Copy)]
 pub struct SerializableReader<'a> {
     snapshot: &'a Snapshot,
@@ -265,7 +268,8 @@ impl Txn {
         }
     }
 
-    /// Whether the transaction is serializable and has already read as READ ONLY, so that it must stay read-only.
+    /// Whether the transaction is serializable and has already read data while READ ONLY, so that it must stay
+    /// read-only.
     pub fn must_stay_read_only(&self) -> bool {
         self.serializable_state().is_some_and(|serial| serial.options.read_only)
     }

@@ -33,13 +33,13 @@ pub(crate) struct SnapshotData {
     pub(crate) txns: Arc<Handle>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) lsn: Lsn,
-    /// The VDL when the snapshot was taken. The snapshot's `lsn` is higher only if it includes commits that the
-    /// connection depends on and that were not durable yet.
+    /// The volume durable LSN (VDL) when the snapshot was taken. The snapshot's `lsn` is higher only if it includes
+    /// commits that the connection depends on and that were not durable yet.
     pub(crate) durable_lsn: Lsn,
     pub(crate) xmin: Xid,
     pub(crate) xmax: Xid,
     pub(crate) directory: Arc<ChunkDirectory>,
-    /// The session's commits of temporary tables, which are visible regardless of their LSNs.
+    /// The session's commits that changed only temporary tables. They are visible regardless of their LSNs.
     pub(crate) temporary_commits: CommitLsns,
 }
 
@@ -61,7 +61,7 @@ pub struct MvccHeader {
     pub xmin: Xid,
     /// The deleting or updating transaction, if any.
     pub xmax: Xid,
-    /// The command of the insertion, of the deletion or update, or of both.
+    /// The ID of the command that inserted the version or that deleted or updated it, or a combo command ID for both.
     pub command: RowCommand,
 }
 
@@ -103,7 +103,8 @@ impl Snapshot {
         self.shared.xmax
     }
 
-    /// Returns the snapshot's command. Changes by earlier commands of its own transaction are visible.
+    /// Returns the snapshot's command ID. The snapshot sees the changes made by earlier commands of its own
+    /// transaction.
     #[inline]
     pub fn command(&self) -> CommandId {
         self.command
@@ -114,8 +115,8 @@ impl Snapshot {
         Self { command, ..self.clone() }
     }
 
-    /// Copies the snapshot for another backend. `temporary_commits` lists that backend's commits of temporary tables,
-    /// which the copy sees too.
+    /// Copies the snapshot for another backend. `temporary_commits` lists that backend's commits that changed only
+    /// temporary tables, which the copy sees too.
     pub(crate) fn copy_for_backend(
         &self,
         backend: &Arc<Backend>,
@@ -132,7 +133,7 @@ impl Snapshot {
         )
     }
 
-    /// Whether the snapshot may see commits of temporary tables above [`Snapshot::lsn`].
+    /// Whether the snapshot may see commits above [`Snapshot::lsn`] that changed only temporary tables.
     pub fn has_temporary_commits(&self) -> bool {
         !self.shared.temporary_commits.is_empty()
     }
@@ -335,7 +336,7 @@ pub struct Horizon {
 }
 
 impl Horizon {
-    /// Returns the LSN that every current and future snapshot is at or above.
+    /// Returns a lower bound on the LSN of every current and future snapshot.
     pub fn lsn(&self) -> Lsn {
         self.lsn
     }

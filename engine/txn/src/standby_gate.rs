@@ -17,16 +17,17 @@ const GATE_OPEN: u8 = 0;
 const GATE_DRAINING: u8 = 1;
 /// The state of a standby's [`SnapshotGate`] in which only backends that already hold a snapshot may take another.
 const GATE_CLOSED: u8 = 2;
-/// The initial interval for polling running transactions. Sessions do not signal the end of a transaction, because that
-/// would add overhead on every server.
+/// The initial interval at which running transactions are polled to see whether they have ended. Sessions do not signal
+/// the end of a transaction, because that would add overhead on every server, not only on standbys.
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_micros(100);
 
-/// Blocks new snapshots while a standby applies records. It is always open on a writer and on its read replicas.
+/// Blocks new snapshots while a standby applies redo records. The gate is always open on a writer and on its read
+/// replicas.
 #[derive(Default)]
 pub(crate) struct SnapshotGate {
     is_standby: AtomicBool,
     state: AtomicU8,
-    /// Held while new snapshots are blocked, so that backends can wait for that to end by locking it.
+    /// Held while new snapshots are blocked. A backend waits for them to be allowed again by locking this mutex.
     closed_lock: Mutex<()>,
 }
 
@@ -59,12 +60,12 @@ impl TxnManagerState {
 }
 
 impl TxnManager {
-    /// Switches this manager to standby mode. Must be called before the first snapshot.
+    /// Switches this transaction manager to standby mode. Must be called before the first snapshot.
     pub fn begin_standby(&self) {
         self.inner.snapshot_gate.is_standby.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a transaction that appears aborted here may still be running on the primary.
+    /// Whether a transaction that appears aborted on this standby may still be running on the primary.
     pub fn is_in_doubt(&self, xid: Xid) -> bool {
         self.inner.first_in_doubt_xid().is_some_and(|first| xid >= first)
     }

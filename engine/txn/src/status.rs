@@ -26,8 +26,8 @@ use summary::{StatusSummary, SummaryCache};
 /// The offset of the status bits. They are preceded by the time of the last commit on the page.
 const STATUS_BITS_OFFSET: usize = 8;
 const STATUS_BITS_BYTES: usize = 8000;
-/// The offset of the page's block number, which follows the bits and is needed because pages are reused. Formats 2 and
-/// 3 did not write it.
+/// The offset at which a status page stores its own block number, after the status bits. The number is needed because
+/// pages are reused. Data formats 2 and 3 did not write it.
 const BLOCK_NUMBER_OFFSET: usize = STATUS_BITS_OFFSET + STATUS_BITS_BYTES;
 /// The number of transactions per status page.
 pub(crate) const XIDS_PER_PAGE: u64 = STATUS_BITS_BYTES as u64 * 4;
@@ -47,7 +47,7 @@ pub struct StatusPageMissing {
 
 /// The data that a commit's mini-transaction writes in addition to the status bits.
 pub(crate) struct CommitExtras<'a> {
-    /// Whether read replicas must take locks for the commit.
+    /// Whether the transaction held ACCESS EXCLUSIVE locks, which read replicas must take when they replay the commit.
     pub(crate) has_exclusive_locks: bool,
     /// The commit's item in the change log.
     pub(crate) change_log_item: Option<&'a NewItem<'a>>,
@@ -187,7 +187,8 @@ impl StatusLog {
     }
 }
 
-/// Returns the status bits of `block`, or `None` if the page has since been truncated and reused.
+/// Returns the status bits of `block` from `page`, or `None` if that block has been truncated and the page reused for
+/// another.
 fn status_bits(page: &Page, block: BlockNo) -> Option<&[u8]> {
     let (bits, number) = page.special().get(STATUS_BITS_OFFSET..)?.split_at_checked(STATUS_BITS_BYTES)?;
     (number.is_empty() || number == block.to_le_bytes()).then_some(bits)

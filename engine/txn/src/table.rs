@@ -38,7 +38,7 @@ const ABORTED_WORD: u64 = u64::MAX;
 pub enum XidState {
     /// The transaction is still running, in this backend.
     Running(BackendId),
-    /// Committed at this LSN, which is [`Lsn::ZERO`] if the commit is too old to be known.
+    /// Committed at this LSN, which is [`Lsn::ZERO`] if the commit is so old that its LSN is no longer known.
     Committed(Lsn),
     /// Aborted, or lost in a crash.
     Aborted,
@@ -57,7 +57,8 @@ pub(crate) struct ChunkDirectory {
 }
 
 impl ChunkDirectory {
-    /// Returns the state of `xid`, or `None` if it is not in this directory and must be looked up on a status page.
+    /// Returns the state of `xid`, or `None` if it is not in these chunks and must be looked up on a commit status
+    /// page.
     #[inline]
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
         match self.state_word(xid)?.load(Ordering::Acquire) {
@@ -68,7 +69,7 @@ impl ChunkDirectory {
         }
     }
 
-    /// Whether `xid` is in this directory and has committed at or below `lsn`.
+    /// Whether these chunks hold the state of `xid`, and it has committed at or below `lsn`.
     #[inline]
     pub(crate) fn has_committed_by_lsn(&self, xid: Xid, lsn: Lsn) -> bool {
         // LSNs are lower than the words of running and aborted transactions, and 0 wraps around to a higher value.
@@ -77,7 +78,7 @@ impl ChunkDirectory {
         })
     }
 
-    /// Whether this directory still has the states of `xid` and all later transactions.
+    /// Whether this list of chunks still holds the states of `xid` and all later transactions.
     pub(crate) fn covers_xids_since(&self, xid: Xid) -> bool {
         xid.get() / XIDS_PER_CHUNK >= self.first_chunk
     }
@@ -121,7 +122,7 @@ impl CommitTable {
         self.directory_for_thread().read().clone()
     }
 
-    /// Returns the state of `xid` without cloning the directory.
+    /// Returns the state of `xid`, without cloning the table's list of chunks.
     #[inline]
     pub(crate) fn state(&self, xid: Xid) -> Option<XidState> {
         self.directory_for_thread().read().state(xid)

@@ -1,5 +1,6 @@
-//! Commits that changed only temporary tables. Only their own session reads those tables, and it does not survive a
-//! crash. So its snapshots see such commits immediately, and no response waits for them to be durable.
+//! Commits that changed only temporary tables. Only their own session reads those tables, and that session does not
+//! survive a crash. So the session's snapshots see such commits immediately, and no response waits for them to be
+//! durable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ impl CommitLsns {
     }
 }
 
-/// One session's temporary-table commits that may not be durable yet.
+/// One session's commits that changed only temporary tables and may not be durable yet.
 #[derive(Default)]
 pub(crate) struct TemporaryCommits {
     last_lsn: AtomicU64,
@@ -40,7 +41,7 @@ impl TemporaryCommits {
         self.last_lsn.store(lsn.get(), Ordering::Relaxed);
     }
 
-    /// Returns a list that includes at least all commits above `vdl`.
+    /// Returns a list that includes at least all commits of temporary data above `vdl`.
     #[inline]
     pub(crate) fn commits_above_lsn(&self, vdl: Lsn) -> CommitLsns {
         CommitLsns(
@@ -50,8 +51,8 @@ impl TemporaryCommits {
 }
 
 impl Backend {
-    /// Returns the backend's last commit that changed only temporary tables. [`Backend::dependency_lsn`] excludes such
-    /// commits.
+    /// Returns the LSN of the backend's last commit that changed only temporary tables. [`Backend::dependency_lsn`]
+    /// excludes such commits.
     pub fn last_temporary_commit_lsn(&self) -> Lsn {
         Lsn::new(self.temporary_commits.last_lsn.load(Ordering::Relaxed))
     }

@@ -71,8 +71,8 @@ struct TxnState {
     levels: Vec<NestingLevel>,
     /// The IDs of the transaction and of its subtransactions that have not aborted, in ascending order.
     xids: Vec<Xid>,
-    /// The number of IDs at the end of `xids` that were used only for row locks, and can be reused by the next
-    /// subtransactions.
+    /// The number of transaction IDs at the end of `xids` that were used only for row locks, and that later
+    /// subtransactions can therefore reuse.
     reusable_xid_count: usize,
     next_sub_id: u32,
     /// The single snapshot of a REPEATABLE READ or SERIALIZABLE transaction.
@@ -85,8 +85,8 @@ struct TxnState {
 struct NestingLevel {
     sub_id: SubId,
     xid: Option<Xid>,
-    /// Whether this level's transaction ID may have been stored in data. It is false if the ID was used only to lock
-    /// rows.
+    /// Whether the ID of this transaction or subtransaction may have been stored in data. It is false if the ID was
+    /// used only to lock rows.
     may_write: bool,
 }
 
@@ -163,8 +163,8 @@ impl Txn {
         self.has_taken_snapshot.load(Ordering::Relaxed)
     }
 
-    /// Records that the transaction has created, locked or dropped a temporary object, so that it cannot outlive its
-    /// session.
+    /// Records that the transaction has created, locked or dropped a temporary object. Such a transaction cannot be
+    /// prepared, because it must not outlive its session.
     pub fn mark_used_temp_objects(&self) {
         self.has_used_temp_objects.store(true, Ordering::Relaxed);
     }
@@ -199,8 +199,8 @@ impl Txn {
         self.xid_for_temporary_work()
     }
 
-    /// Like [`Txn::xid`], for data that does not outlast the session. This alone does not make the commit wait for
-    /// durability.
+    /// Like [`Txn::xid`], for data that does not outlast the session. Unlike that function, this one does not make the
+    /// commit wait for durability.
     #[inline]
     pub fn xid_for_temporary_work(&self) -> PgResult<Xid> {
         match self.current_xid.load(Ordering::Relaxed) {
@@ -209,8 +209,8 @@ impl Txn {
         }
     }
 
-    /// Returns an ID for locking rows, in a temporary or a permanent table. The ID must not be stored: if the
-    /// subtransaction commits without calling [`Txn::xid`], the next one reuses it.
+    /// Returns a transaction ID for locking rows, in a temporary or a permanent table. The ID must not be stored in
+    /// data: if this subtransaction commits without calling [`Txn::xid`], the next subtransaction reuses the ID.
     ///
     /// # Errors
     /// Same as [`Txn::xid`].
@@ -295,7 +295,7 @@ impl Txn {
     }
 
     /// Makes `command` the current command again, after it has called functions that ran commands of their own. Further
-    /// writes belong to `command`, and the next command sees everything done in between.
+    /// writes belong to `command`, and the next command sees everything that those functions did.
     pub fn resume_command(&self, command: CommandId) {
         if self.command.swap(command.get(), Ordering::Relaxed) != command.get() {
             self.is_command_used.store(true, Ordering::Relaxed);
@@ -329,7 +329,7 @@ impl Txn {
         self.state.lock().snapshot.is_some()
     }
 
-    /// Counts an exported snapshot, and returns its one-based number.
+    /// Increments the transaction's count of exported snapshots, and returns the one-based number of the new one.
     pub(crate) fn next_export_number(&self) -> u32 {
         let mut state = self.state.lock();
         state.export_count += 1;
@@ -436,7 +436,8 @@ impl Txn {
         self.txns.depend_on_xid(&self.backend, xid);
     }
 
-    /// Whether `xid` has a commit that is not durable yet and that this connection does not depend on.
+    /// Whether `xid` has a commit that is not durable yet. Returns false if this connection already depends on that
+    /// commit.
     pub fn is_committing(&self, xid: Xid) -> bool {
         let inner = &self.txns.inner;
         matches!(inner.commit_table.state(xid),
@@ -521,7 +522,8 @@ impl Txn {
         !self.state.lock().levels.is_empty()
     }
 
-    /// Removes all nesting levels, so that the transaction cannot end twice. Returns their IDs in ascending order.
+    /// Removes the transaction's nesting levels (the top level and its subtransactions), so that it cannot end twice.
+    /// Returns their transaction IDs in ascending order.
     pub(crate) fn take_all_xids(&self) -> Vec<Xid> {
         let mut state = self.state.lock();
         assert!(!state.levels.is_empty(), "a transaction ends once");

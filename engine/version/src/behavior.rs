@@ -9,7 +9,8 @@ use crate::PostgresVersion;
 
 macro_rules! behaviors {
     ($($major:literal { $($(#[$doc:meta])* $name:ident,)* })*) => {
-        /// A behavior that clusters have from a certain PostgreSQL version on.
+        /// A behavior that PostgreSQL introduced in some major version. A cluster has it if it runs as that version or
+        /// a later one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Behavior {
             $($($(#[$doc])* $name,)*)*
@@ -32,18 +33,19 @@ behaviors! {
         NearestOptionHint,
         /// A cast records a dependency on the binary-coercible casts that its function relies on.
         CastsDependOnCasts,
-        /// A bound cursor variable of PL/pgSQL is NULL until OPEN gives it a generated name.
+        /// In PL/pgSQL, a bound cursor variable is NULL until OPEN gives it a generated portal name.
         UnnamedCursors,
         /// Role memberships have their own grantors and options, and CREATEROLE needs ADMIN on a role to manage it.
         MembershipsByGrantor,
-        /// Subscriptions need no superuser, and apply changes as the tables' owners.
+        /// Creating a subscription does not require a superuser, and subscriptions apply changes as the tables' owners.
         UnprivilegedSubscriptions,
         /// Numbers may be hexadecimal, octal or binary, and have underscores.
         ExtendedNumbers,
         /// The result scale of a `numeric` raised to an integer power depends on its magnitude, and `width_bucket`
         /// never rounds beyond the last bucket.
         RevisedArithmetic,
-        /// `ts_headline` starts from the shortest matching fragments, regardless of their length.
+        /// `ts_headline` builds its result from the shortest fragments that match the query, regardless of their
+        /// length.
         MinimalCovers,
         /// Stored definitions, such as those of views, are printed differently, for example without unnecessary table
         /// qualifiers.
@@ -53,8 +55,8 @@ behaviors! {
         /// For a column or table that cannot be referenced, the error's detail explains why, and its hint says how to
         /// reference it.
         UnreachableNameDetails,
-        /// `to_regclass` and related functions accept the same input as their types, and treat a missing schema as a
-        /// missing object.
+        /// `to_regclass` and related functions accept the same input as the corresponding `reg*` types, and treat a
+        /// missing schema as a missing object.
         SoftRegInput,
         /// COPY and `file_fdw` accept a DEFAULT string that represents a column's default value.
         CopyDefault,
@@ -88,7 +90,8 @@ behaviors! {
         WiderLtreeLabels,
         /// `epoch` and `infinity` cannot be combined with other fields of a date.
         SpecialDatesStandAlone,
-        /// In date and time input, only `J` and `T` can label a field, and the field must follow its label.
+        /// In date and time input, only the letters `J` and `T` can be used as a prefix that marks a field, and the
+        /// field must follow its prefix.
         StrictDatetimeLabels,
         /// Dates and timestamps accept `+infinity`.
         PlusInfinityDates,
@@ -107,7 +110,8 @@ behaviors! {
         ReadOnlyLargeObjects,
         /// `pg_size_bytes` lists `B` among its units.
         SizeUnitB,
-        /// Subscriptions and `pgoutput` take `origin`, which reserves the names `any` and `none`.
+        /// Subscriptions and `pgoutput` take the option `origin`, so `any` and `none` are reserved as names of
+        /// replication origins.
         OriginFilter,
         /// CREATE CONSTRAINT TRIGGER rejects constraint attributes other than those that control deferral.
         CheckedTriggerAttributes,
@@ -142,7 +146,7 @@ behaviors! {
         SqlJson,
         /// MERGE has RETURNING and BY SOURCE, and works on views and in WITH.
         ExtendedMerge,
-        /// The MAINTAIN privilege is part of ALL, and maintenance commands run with a safe search path.
+        /// The MAINTAIN privilege is included in ALL PRIVILEGES, and maintenance commands run with a safe search path.
         MaintainPrivilege,
         /// Intervals may be infinite.
         InfiniteIntervals,
@@ -216,7 +220,8 @@ behaviors! {
     18 {
         /// B-tree operator families have support function 6 (skip support), and errors refer to "ordering" functions.
         SkipSupportFunctions,
-        /// `pg_stat_statements` ignores the length of lists of constants, and the values and names in many utility statements.
+        /// `pg_stat_statements` counts statements together if they differ only in the length of a list of constants,
+        /// or, for many utility statements, in their values and names.
         GroupedStatements,
         /// `pg_stat_statements` drops comments that precede a statement's first token.
         LeadingCommentsDropped,
@@ -224,7 +229,7 @@ behaviors! {
         EmptyBodyContext,
         /// RETURNING can name OLD and NEW.
         ReturningOldAndNew,
-        /// Generated columns may be virtual, which is the default.
+        /// Generated columns may be virtual, and are virtual by default.
         VirtualColumns,
         /// AFTER triggers run as the role that queued them.
         TriggersKeepRole,
@@ -238,7 +243,8 @@ behaviors! {
         ExtendedPartitioning,
         /// Stored generated columns can be published, and must be if they are in a replica identity.
         PublishedGeneratedColumns,
-        /// Statistics have the time of the last scan, and count the progress of VACUUM in bytes.
+        /// Table and index statistics include the time of the last scan, and the progress of VACUUM is counted in
+        /// bytes.
         DetailedStatistics,
         /// Unicode normalization follows Unicode 16.0 rather than 14.0.
         NewerUnicode,
@@ -278,14 +284,14 @@ behaviors! {
         AlterConstraintRefusesOnly,
         /// VALIDATE CONSTRAINT reports "cannot validate" for the wrong kind of constraint.
         CannotValidateMessage,
-        /// A built-in function that returns `void` cannot be declared with another result.
+        /// A function declared on a built-in implementation that returns `void` must also have the result type `void`.
         VoidBuiltInsStayVoid,
         /// The error about incompatible foreign key columns says which is in the referencing table and which in the
         /// referenced table.
         ForeignKeyMismatchNamesSides,
         /// The error for an inheritance child that lacks a NOT NULL constraint names the child table.
         NotNullMismatchNamesChild,
-        /// Types in stored expressions and subtypes of ranges need USAGE.
+        /// The USAGE privilege is required on types used in stored expressions, and on the subtypes of ranges.
         ReferencedTypesNeedUsage,
         /// `extract` supports `week` for intervals, and returns negative quarters for negative intervals.
         IntervalWeeksAndQuarters,
@@ -323,7 +329,7 @@ behaviors! {
         JsonbNullCastsToNull,
         /// Snowball dictionaries stem Estonian.
         EstonianStemmer,
-        /// The error about a returned column's type names the column.
+        /// The error for a returned column of the wrong type includes the column's name.
         ReturnMismatchNamesColumn,
         /// The CONTEXT line of an error in a PL/pgSQL expression says "PL/pgSQL expression".
         PlpgsqlExpressionContext,
@@ -349,7 +355,8 @@ behaviors! {
         ForeignTableLike,
         /// Errors about WITH TIES include their position in the statement.
         WithTiesPositions,
-        /// When a concurrent refresh no longer finds its unique index, the error names the materialized view.
+        /// When REFRESH MATERIALIZED VIEW CONCURRENTLY no longer finds its unique index, the error names the
+        /// materialized view.
         LostRefreshKeyNamesView,
         /// The error about a concurrently dropped object gives its kind, not its name.
         DroppedReferencesByKind,

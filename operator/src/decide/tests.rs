@@ -50,8 +50,8 @@ fn desired_with_readers(readers: usize) -> DesiredState {
     DesiredState { copies: 6, readers, is_restoring: false }
 }
 
-/// Checks the decisions for a cluster with two instances. Each row has the deviations, and the expected replica count
-/// and step.
+/// Checks the decisions for a cluster with two instances. Each row has the cluster's deviations from a healthy state,
+/// and the expected replica count and step.
 #[track_caller]
 fn check(readers: usize, rows: &[(&str, &str)]) {
     for (deviations, expected) in rows {

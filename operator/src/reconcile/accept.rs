@@ -160,8 +160,8 @@ impl ReconcilePass<'_> {
         Ok(Some((parent.spec.archive.ok_or_else(|| refused("has no archive"))?, parent.archive_folder)))
     }
 
-    /// Checks that the Secrets and claims that the spec refers to exist. A pod that refers to a missing one would never
-    /// start.
+    /// Checks that the Secrets and PersistentVolumeClaims that the spec refers to exist. A pod that refers to a missing
+    /// one would never start.
     async fn check_references(&self, new: &ClusterRecord) -> Result {
         let spec = &new.spec;
         let mut entries = vec![
@@ -200,8 +200,8 @@ impl ReconcilePass<'_> {
     }
 }
 
-/// Whether a claim's requested size must be changed to `size`. A claim that was grown beyond `size` externally is left
-/// alone. If the spec reduces its own earlier size, Kubernetes decides whether that is allowed.
+/// Whether a PersistentVolumeClaim's requested size must be changed to `size`. A claim that was grown beyond `size`
+/// externally is left alone. If the spec asks for less than it did before, Kubernetes decides whether that is allowed.
 fn needs_resizing(claim: &PersistentVolumeClaim, accepted: &str, size: &str) -> bool {
     let (claim, size) = (json!(claim), quantity::parse(size));
     let [request, capacity] = ["/spec/resources/requests/storage", "/status/capacity/storage"]

@@ -142,7 +142,7 @@ impl ReconcilePass<'_> {
         Ok(())
     }
 
-    /// Executes a step. Returns `Ok` only if there was nothing to do.
+    /// Executes a reconcile step. Returns `Ok` only if the step had nothing to do.
     async fn execute_step(&self, step: Step) -> Result {
         let (reason, note) = match step {
             Step::Settled => return Ok(()),

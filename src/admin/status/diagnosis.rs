@@ -25,8 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The replication lag, in seconds, above which a reader is reported as lagging. This and the archive's threshold match
-/// the packaged alert rules.
+/// The replication lag, in seconds, above which a reader is reported as lagging. This threshold and the one for archive
+/// lag match the alert rules that ship with Redoubt.
 const MAX_READER_LAG_S: u64 = 5;
 const MAX_ARCHIVE_LAG_S: u64 = 300;
 /// The timeout for a test write to the metadata store.

@@ -21,8 +21,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 struct Request {
     /// A random ID that the command chooses for this upgrade.
     upgrade: u64,
-    /// The run ID of the node process to restart. Run IDs are not reused, so a request restored from a backup of the
-    /// store matches no process.
+    /// The run ID (random process ID) of the node process to restart. Run IDs are not reused, so a request that
+    /// reappears because the metadata store was restored from a backup matches no process.
     restart: Option<u64>,
 }
 

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::Path;
 
-/// The prefix of the name of a clone's snapshot or hold. The clone's cluster ID follows it.
+/// The prefix of the name of a clone's snapshot or retention hold. The clone's cluster ID follows it.
 const SNAPSHOT_PREFIX: &str = "clone-";
 
 /// The metadata store's record of a multi-machine clone's origin: the archive and LSN that it was cloned from.
@@ -145,7 +145,7 @@ pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
 }
 
 /// Releases the retention holds left by earlier attempts to create this clone. That is safe once the clone's volume
-/// exists, because the hold recorded in the metadata store can no longer change.
+/// exists, because from then on the metadata store's record of which hold the clone uses cannot change.
 fn release_stale_holds(archive: &Archive, name: &str, metadata: &dyn MetadataStore) -> Result<()> {
     let reservation = VolumeReservation::read(metadata)?;
     if !reservation.cluster_has_volume(metadata)? {

@@ -52,7 +52,7 @@ pub(super) enum RouterCall {
     },
 }
 
-/// The party to notify if a call to a router fails. Other parties only see their socket close.
+/// Who must be notified explicitly if a call to a router fails. Anyone else involved only sees their socket close.
 pub(super) enum FailureRecipient {
     Nobody,
     Requester(u64),

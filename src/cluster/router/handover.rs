@@ -1,8 +1,9 @@
 //! During an upgrade, the router passes its sockets and state across `exec` to the new binary. Its instances only
 //! notice a pause.
 //!
-//! The handover happens when no role is changing. The election state then consists only of the appointment and the
-//! running instances. The new router measures every lease from its own start, which is later than any renewal.
+//! The handover happens when no instance's role is changing. The election state then consists only of which instance is
+//! appointed writer and which are running. The new router measures every lease from its own start, which is later than
+//! any renewal.
 
 use super::events::Inbox;
 use super::peers::SuspendedSocket;
@@ -26,7 +27,7 @@ use std::os::fd::{AsFd, OwnedFd};
 pub(crate) struct Handover {
     door: FileIndex,
     listeners: Vec<FileIndex>,
-    /// The files of each waiting client, grouped by address.
+    /// The file descriptors of each waiting client, grouped by the client endpoint at which it waits.
     waiting: Vec<Vec<Vec<FileIndex>>>,
     locals: BTreeMap<u64, SavedConnection>,
     others: BTreeMap<u16, Gossip>,

@@ -1,6 +1,6 @@
 //! Communication between the routers of different machines, over one mutual-TLS TCP connection per call. A call is one
-//! message and an empty response, after which a proxied socket's bytes may follow. A call is rejected with
-//! [`REJECTION_RESPONSE`], or by closing the connection.
+//! message and an empty response. If the call proxies a socket, that socket's bytes then follow. A call is rejected
+//! with [`REJECTION_RESPONSE`], or by closing the connection.
 
 use super::delivery::{OutgoingCall, RouterCall};
 use super::events::{Event, EventSender};
@@ -45,8 +45,8 @@ const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long this router keeps a proxied connection that another router has suspended for its restart.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The response to a call that reached no instance. Release 0.4.0 cannot parse it, and so also treats it as a
-/// rejection.
+/// The response that rejects a call which reached no instance. Release 0.4.0 cannot parse this response, and so also
+/// treats it as a rejection.
 const REJECTION_RESPONSE: bool = false;
 
 type Connection = tokio_rustls::TlsStream<TcpStream>;
@@ -56,7 +56,7 @@ type Connection = tokio_rustls::TlsStream<TcpStream>;
 type SuspendSignal = watch::Receiver<Option<Duration>>;
 
 /// A proxied socket that was suspended for this router's restart. It comes with the address of the router that holds
-/// the other end, and the connection's ID there.
+/// the other end, and the ID by which that router knows the connection.
 pub(super) type SuspendedSocket<File = OwnedFd> = (File, SocketAddr, u64);
 
 pub(super) struct Peers {
@@ -189,7 +189,7 @@ impl Peers {
     }
 
     /// Returns a guard that counts the call as a proxied client until the guard is dropped, or `None` if the call is
-    /// not for a client. A resumed connection is always counted, because its purpose is unknown.
+    /// not for a client. A resumed connection is always counted, because it is not known whether it carries a client.
     fn count_client(&self, call: &RouterCall) -> Option<Arc<()>> {
         matches!(call, RouterCall::Client { .. } | RouterCall::Resume(_))
             .then(|| self.proxied_client_counter.clone())
@@ -209,7 +209,7 @@ impl Peers {
         });
     }
 
-    /// Starts sending gossip to a router, unless this has already started.
+    /// Starts sending gossip to another router, unless gossip is already being sent to it.
     pub(super) fn add_peer(self: &Arc<Self>, other: SocketAddr) {
         if other != self.address
             && let Entry::Vacant(entry) = self.gossip_counts_by_peer.lock().entry(other)
@@ -263,8 +263,8 @@ impl Peers {
     /// Makes a call that transfers a session to another router. Returns `None` if the session is known not to have
     /// arrived.
     ///
-    /// After an error the call must not be retried, because the session may have arrived. Two copies of it would run
-    /// its next statement twice, and encrypt with the same nonces.
+    /// After an error the call must not be retried, because the session may have arrived. Two copies of the session
+    /// would run its next statement twice, and would encrypt their TLS traffic with the same nonces.
     async fn call_with_session(
         &self,
         to: SocketAddr,
@@ -309,8 +309,8 @@ impl Peers {
         timeout(patience, exchange).await?
     }
 
-    /// Sends gossip to a router. Each message is acknowledged, so that none can sit in a buffer and later be mistaken
-    /// for current.
+    /// Sends gossip to a router. Each message is acknowledged, so that no message can sit in a buffer and later be
+    /// mistaken for current information.
     async fn gossip_to(&self, other: SocketAddr) -> io::Result<()> {
         let (mut connection, mut news) =
             (self.call(other, &RouterCall::Gossip).await?, self.gossip.subscribe());
@@ -324,8 +324,8 @@ impl Peers {
         }
     }
 
-    /// Accepts a TLS connection. Also returns whether the caller is an instance, since storage nodes have certificates
-    /// from the same authority.
+    /// Accepts a TLS connection. Also returns whether the caller is an instance. That must be checked, because storage
+    /// nodes have certificates from the same authority.
     async fn accept(&self, socket: TcpStream) -> io::Result<(Connection, bool)> {
         socket.set_nodelay(true)?;
         let connection = self.acceptor.accept(socket).await?;

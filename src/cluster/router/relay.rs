@@ -18,7 +18,7 @@ const HEADER_BYTES: usize = 4;
 /// The maximum frame size, which fits in one TLS record.
 const MAX_FRAME_BYTES: usize = 16 << 10;
 
-/// Why proxying stopped. After a suspension, every byte read from one socket has been written to the other.
+/// Why proxying stopped. If it was suspended, every byte read from one socket has been written to the other.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RelayOutcome {
     Ended,

@@ -14,8 +14,8 @@ use redoubt_session::cluster::Role;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
 
-/// How many evicted readers the router keeps in its list, so that routers that were cut off by a network partition
-/// still learn of the evictions.
+/// How many evicted readers the router remembers. It keeps this list so that routers that were cut off by a network
+/// partition still learn of the evictions.
 const MAX_RETAINED_EVICTIONS: usize = 256;
 /// How long the metadata store must go without a failure to count as recovered. One success is not enough, because a
 /// full store fails every write but no read.

@@ -16,7 +16,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 const ELECTION_KEY: &str = "instances/election";
-/// The key of the list of addresses at which the routers listen for each other.
+/// The metadata key of the list of addresses at which the routers listen for each other's calls.
 const ROUTERS_KEY: &str = "instances/routers";
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -45,8 +45,8 @@ struct RecordJson {
 
 struct Store {
     metadata: Arc<dyn MetadataStore>,
-    /// This machine's member description, while a new multi-machine cluster has too few storage nodes to create a
-    /// volume. Election requests fail during that time.
+    /// This machine's cluster membership details, set only while a new multi-machine cluster has too few storage nodes
+    /// to create a volume. Election requests fail during that time.
     member_awaiting_nodes: Option<Machine>,
 }
 
@@ -94,8 +94,8 @@ impl Store {
     }
 }
 
-/// Starts a thread that keeps this router's address in the store, and adds the other routers as peers, for as long as
-/// the router runs.
+/// Starts a thread that keeps this router's address in the metadata store, and adds the other routers as peers, for as
+/// long as the router runs.
 pub(super) fn keep_registered(
     metadata: Arc<dyn MetadataStore>,
     id: u16,

@@ -12,9 +12,10 @@ use std::net::SocketAddr;
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct InstanceView {
     pub(super) member: Member,
-    /// Whether the instance is alive, and is neither stepping down nor being drained.
+    /// Whether the instance is alive, and is neither stepping down nor having its client connections drained.
     is_available: bool,
-    /// Whether the instance has been given a replication stream. If so, the next writer must expect it as a reader.
+    /// Whether the instance has been given a replication stream to follow a writer. If so, the next writer must expect
+    /// it as a reader.
     pub(super) has_followed: bool,
 }
 
@@ -37,8 +38,8 @@ pub(super) struct Gossip {
 }
 
 impl Gossip {
-    /// Returns whether this gossip differs from `before` in anything other than LSNs and counters. Changes to those
-    /// alone need not be sent before the next heartbeat.
+    /// Returns whether this gossip differs from `before` in anything other than LSNs and counters. If only LSNs and
+    /// counters have changed, the gossip need not be sent before the next heartbeat.
     pub(super) fn differs_materially_from(&self, before: &Self) -> bool {
         let head = |said: &Self| (said.appointment, said.has_writer, said.fenced_epoch, said.candidate);
         let role =

@@ -73,7 +73,7 @@ pub(super) struct ArchiveFollower {
     replayed_object_count: AtomicU64,
     pub(super) archive_location: Location,
     directory: PathBuf,
-    /// The mode of the volume that a promotion will create.
+    /// Whether the cluster that a promotion creates will run as one process or several.
     mode: Mode,
     /// If an interrupted promotion has written pages to the cluster's storage nodes, the LSN of those pages. The next
     /// attempt must use the same LSN, because the nodes reject pages as of any other LSN.
@@ -86,7 +86,8 @@ pub(super) struct ArchiveFollower {
 #[derive(Default)]
 struct FollowerState {
     status: ClusterStatus,
-    /// The time since which objects received from the archive have been waiting to be replayed.
+    /// When replay fell behind: objects received from the archive have been waiting to be replayed ever since this
+    /// time.
     behind_since_us: Option<i64>,
     /// When the archive was last read to its end.
     last_synced_us: i64,
@@ -251,8 +252,8 @@ impl ArchiveFollower {
         }
     }
 
-    /// Re-reads the data directory for a promotion, because the metadata store's address may have been corrected since
-    /// startup.
+    /// Re-reads the data directory's description for a promotion, because the metadata store's address may have been
+    /// corrected since startup.
     pub(super) fn read_directory(&self) -> Result<DataDirectory> {
         DataDirectory::for_start(&self.directory, self.mode)
     }

@@ -82,7 +82,7 @@ impl StandbyReplay {
         Ok(())
     }
 
-    /// Applies an archive object once no transaction is running. Conflicting sessions are ended when
+    /// Applies an archive object once no transaction is running. Sessions that prevent this are ended once
     /// `max_standby_archive_delay` has passed since `behind`, the time at which replay fell behind.
     fn apply_when_possible(&self, name: &ObjectName, content: &[u8], behind: Instant) {
         let apply = || {
@@ -130,7 +130,8 @@ impl StandbyReplay {
     }
 }
 
-/// Stops the standby when replay ends, so that it does not keep serving as if it were still replaying.
+/// Stops the standby when replay ends, so that it does not keep serving queries as if it were still following the
+/// primary.
 impl Drop for StandbyReplay {
     fn drop(&mut self) {
         self.follower.request_stop(StopReason::Stop);

@@ -30,8 +30,8 @@ pub(crate) struct DeclaredConfig {
     maps: String,
 }
 
-/// Returns whether a directory's cluster has a declarative configuration. Files restored from an archive do not replace
-/// it.
+/// Returns whether a directory's cluster has a declarative configuration, supplied from outside as by a Kubernetes
+/// operator. Files restored from an archive do not replace such a configuration.
 pub(crate) fn has_declared_config(dir: &Path) -> Result<bool> {
     let Some((_, store)) = SharedConfig::for_directory(dir)?.member else { return Ok(false) };
     Ok(super::read_record(&*store)?.1.value(DECLARED_KEY).is_some())
@@ -76,8 +76,8 @@ impl DeclaredConfig {
         Ok(config::parse(&self.settings)?.into_iter().map(|line| line.name).filter(needs_start).collect())
     }
 
-    /// Validates the configuration and returns its values, by their keys in the shared configuration. Sizes and paths
-    /// are shared as if set by ALTER SYSTEM.
+    /// Validates the configuration and returns its values, by their keys in the shared configuration. Settings for
+    /// sizes and paths, which are normally per machine, apply to all machines as if set by ALTER SYSTEM.
     fn checked_values(&self) -> Result<BTreeMap<String, String>> {
         let scratch = tempfile::tempdir()?;
         let folder = format!("{}/", scratch.path().display());

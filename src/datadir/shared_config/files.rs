@@ -1,5 +1,5 @@
-//! Maps the configuration files to record keys: `FILE/NAME` for a setting, and `FILE` for the whole text of a file of
-//! access rules.
+//! Maps the configuration files to keys in the shared configuration: `FILE/NAME` for a setting, and `FILE` for the
+//! whole text of a file of access rules.
 
 use crate::datadir::config::{self, AUTO_FILE, Assignment};
 use crate::datadir::directory;
@@ -105,8 +105,8 @@ impl SharedFile {
         }
     }
 
-    /// Returns whether the file is valid. The settings files can only be validated together, so for them the caller
-    /// supplies the result as `settings_load`.
+    /// Returns whether the file is valid. The settings files can only be validated together, so for one of them this
+    /// returns `settings_load`, the caller's result of loading them all.
     pub(super) fn is_valid(&self, settings_load: bool) -> bool {
         match self.name {
             HBA_FILE => self

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 /// The timestamp given to a default value in the shared configuration, so that any other value overrides it.
 pub(super) const DEFAULT_TIMESTAMP: u64 = 0;
 /// The timestamp of a value that a directory had before it began sharing its configuration. Every real change has a
-/// higher one.
+/// higher timestamp.
 pub(super) const PREEXISTING_TIMESTAMP: u64 = 1;
 
-/// A versioned value in the shared configuration. When two entries for the same key are merged, the greater one is
-/// kept.
+/// A versioned value in the shared configuration. When two entries for the same key are merged, the one that compares
+/// greater is kept, starting with their timestamps.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Entry {
     /// The time of the change in microseconds since 1970, or the previous entry's timestamp plus one if that is higher.
@@ -72,8 +72,8 @@ pub(super) struct Replica {
     applied: ConfigRecord,
     /// The values last seen in the local files. A value in the files that differs from these is a local edit.
     pub(super) seen: BTreeMap<String, String>,
-    /// Whether the directory was created before the configuration was shared. If so, the values in its files are
-    /// replaced only by explicit changes, not by defaults or by other members' initial values.
+    /// Whether the directory was created before its configuration began to be shared across the cluster. If so, the
+    /// values in its files are replaced only by explicit changes, not by defaults or by other members' initial values.
     pub(super) keeps_own: bool,
     /// The archive settings on this instance's command line.
     pub(super) arguments: BTreeMap<String, String>,
@@ -95,7 +95,7 @@ pub(super) enum SyncAction {
 
 impl Replica {
     /// Decides how to reconcile a key. `local` is the file's value, and `edited_us` is the file's modification time if
-    /// the file is valid. Between a local edit and an incoming change, the later wins.
+    /// the file is valid. If there is both a local edit and an incoming change, the later one wins.
     pub(super) fn sync_action(&self, key: &str, local: Option<&str>, edited_us: Option<u64>) -> SyncAction {
         if local == self.record.value(key) {
             return SyncAction::InSync;

@@ -23,15 +23,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const FILE_CACHE_FOLDER: &str = "file_cache";
-/// The metadata key that stores the random token of the last writer that saved a file cache index. The token
-/// distinguishes a volume from its copies.
+/// The metadata key that stores the random token of the last writer that saved a file cache index. The token lets a
+/// restarted writer tell whether its saved index belongs to this volume or to a copy of it.
 const TOKEN_KEY: &str = "file-cache";
 /// The cap on the file cache's default size. Its index takes 60 to 90 bytes of memory per page.
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// A file cache up to this size is assumed to fit in memory.
 const ASSUMED_IN_MEMORY_BYTES: u64 = 64 << 20;
-/// Scales the interval between saves of the file cache's index with its size. The interval is one second plus one
-/// second per this many cached pages, so that saves write at most 240 kB per second.
+/// The number of cached pages that add one second to the interval between saves of the file cache's index. The interval
+/// starts at one second, and grows this way so that saves write at most 240 kB per second.
 const PAGES_PER_SAVE_INTERVAL_S: usize = 10_000;
 /// How often the disk space of the file cache's free blocks is released by punching holes, however large the cache is.
 const PUNCH_HOLES_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,8 +52,8 @@ impl Drop for SaverHandle {
     }
 }
 
-/// Attaches the file cache to the buffer pool, unless it is disabled. `verifying` is dropped once the saved pages have
-/// been validated.
+/// Attaches the file cache to the buffer pool, unless the cache is disabled. `verifying` is dropped, which closes its
+/// channel, once the pages saved by an earlier run have been validated.
 pub(super) fn start(
     pool: &BufferPool,
     sources: &CacheContext<'_>,

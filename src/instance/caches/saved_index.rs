@@ -2,7 +2,8 @@
 //! master key.
 //!
 //! ```text
-//! "RdCache2", the pages' key, then as u64: token, volume epoch, LSN, each page's slot, ID and LSN, optionally the lineage; CRC-32C
+//! "RdCache2", the key that encrypts the cached pages, then as u64: the saver's token, volume epoch, LSN,
+//! each page's slot, ID and LSN, optionally the lineage ID; CRC-32C
 //! ```
 
 use redoubt_buffer::{CacheSlot, CachedPage};

@@ -18,7 +18,8 @@ const MAX_SHOWN_ITEM_BYTES: usize = 160;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PageReport {
     pub(crate) page: u64,
-    /// The block, relation and database that the page belongs to. The command fills this in.
+    /// The block, relation and database that the page belongs to. The writer leaves this empty, and the command fills
+    /// it in.
     pub(crate) owner: Option<String>,
     pub(crate) verdict: CopyVerdict,
     pub(crate) copies: Vec<CopyReport>,
@@ -44,8 +45,8 @@ pub(crate) struct CopyReport {
     pub(crate) unapplied_lsn: Option<u64>,
     /// The page LSN that the record at `unapplied_lsn` expects the page to have.
     pub(crate) unapplied_follows: Option<u64>,
-    /// The slot number and first bytes of each item in this copy of the page that another copy lacks. Filled in only on
-    /// request.
+    /// The slot number and first bytes of each item that this copy of the page has and another copy lacks. Filled in
+    /// only on request.
     pub(crate) differing_items: Vec<(u16, String)>,
 }
 
@@ -113,8 +114,8 @@ impl CopyChecker {
         outcomes
     }
 
-    /// Saves each distinct copy of `pages`, because coalescing or catch-up may overwrite one of them before the
-    /// operator has chosen.
+    /// Saves each distinct copy of `pages` to a file, because coalescing or catch-up may overwrite a copy before the
+    /// operator has chosen which one to keep.
     pub(super) fn save_distinct_copies(&self, pages: &[PageId], mut slow: Vec<NodeId>) -> Result<()> {
         if pages.is_empty() {
             return Ok(());
@@ -131,7 +132,8 @@ impl CopyChecker {
         Ok(())
     }
 
-    /// Saves every copy, and then writes the chosen image through the log. Returns the names of the saved files.
+    /// Saves every node's copy of the page to a file, and then writes the chosen image through the log. Returns the
+    /// names of the saved files.
     fn repair_page(&self, id: PageId, choice: &RepairSource, slow: &mut Vec<NodeId>) -> Result<Vec<String>> {
         let folder = SavedPages::open(&self.directory)?;
         let pin = self.pool.pin(id).ok();

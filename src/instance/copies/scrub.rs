@@ -16,8 +16,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a comparison request is at least this multiple of the time that the request took, so that busy nodes
 /// are queried less often.
 const PAUSE_FACTOR: u32 = 20;
-/// The interval before the next pass over the volume, if the last pass could not compare every copy. It replaces
-/// `redoubt.scrub_days`.
+/// The interval before the next pass over the volume, if the last pass could not compare every copy. It is used instead
+/// of `redoubt.scrub_days` in that case.
 const RETRY_PERIOD: Duration = Duration::from_secs(3600);
 
 struct Scrub {
@@ -71,8 +71,8 @@ impl Scrub {
     }
 }
 
-/// Returns the pause after a request that lasted `took`. It spreads the requests for the whole volume over half of
-/// `period`, but is longer if that pace would keep the storage nodes busy.
+/// Returns how long to pause after a comparison request that lasted `took`. The pauses spread the requests for the
+/// whole volume over half of `period`, but are longer if that pace would keep the storage nodes busy.
 fn pause_after(took: Duration, period: Duration, volume_pages: u64) -> Duration {
     let requests = volume_pages.div_ceil(MAX_COMPARED_PAGES);
     period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * PAUSE_FACTOR)

@@ -1,5 +1,5 @@
-//! Stores the slots of the history or of the event log in a relation that is not in any catalog, and is written outside
-//! transactions.
+//! Stores the console's history or event log, which consists of numbered slots, in a relation that is not in any
+//! catalog and is written outside transactions.
 //!
 //! Block 0 maps each slot to its block number, or to 0, as a little-endian `u16`. A slot's content is its block's
 //! special area.

@@ -1,4 +1,4 @@
-//! Turns each of the sampler's observations into one second of history.
+//! Turns each sample of session activity into one second of the console's history.
 
 use crate::datadir::topology::Topology;
 use redoubt_buffer::{BufferPool, PoolStats};
@@ -167,8 +167,8 @@ impl Recorder {
         ActivitySample { at_s, source: self.source.clone(), summary, texts }
     }
 
-    /// Attaches plans to the statements, most expensive first. Returns the statements' texts and the texts of the newly
-    /// printed plans.
+    /// Attaches plans to the sampled statements, starting with the most expensive statement. Returns the statements'
+    /// texts and the texts of the newly printed plans.
     fn attach_plans(
         &mut self,
         instance: &Arc<Instance>,

@@ -14,8 +14,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How many seconds without write throttling end a period of throttling. A gap is allowed because throttling comes in
-/// bursts.
+/// A period of write throttling ends after this many seconds without throttling. Shorter gaps are ignored, because
+/// throttling comes in bursts.
 const THROTTLE_GAP_S: u64 = 10;
 
 /// An abnormal state of the volume, such as a node being down. Its start and its end are both reported as events.

@@ -96,10 +96,10 @@ pub enum ArchiveRequest {
     Point(String),
     /// Take a base backup, or finish the one in progress.
     Base,
-    /// Like `Base`, but the backup must be full, not incremental.
+    /// Like a request for a base backup, but the backup must be full, not incremental.
     FullBase,
-    /// Declare this cluster the primary on the operator's request, even if a copy of the cluster has also claimed its
-    /// archive folder.
+    /// Declare this cluster the primary, on the operator's request, even if a copy of the cluster also claims to own
+    /// the archive folder.
     Claim,
     /// Archive the configuration files again, and start a full base backup unless one is in progress.
     Renew,
@@ -232,8 +232,8 @@ impl Archiver {
             .map_err(|_| ArchiveError::Unsatisfiable("the archiver has stopped".into()))?
     }
 
-    /// Archives all appended log and stops the thread. Returns whether that finished in time; otherwise the next writer
-    /// archives the rest.
+    /// Archives all appended log and stops the thread. Returns whether that finished before the timeout. If not, the
+    /// next writer archives the rest.
     pub fn stop(&self, stop: StopReason) -> bool {
         let ((done, wait), begun) = (mpsc::channel(), Instant::now());
         drop(self.messages.send(ArchiverMessage::Stop(stop, done)));
@@ -269,7 +269,7 @@ impl Archiver {
 struct Worker {
     identity: ArchiveWriter,
     pin: LogPin,
-    /// Whether a base backup was in progress in the last iteration.
+    /// Whether a base backup was in progress in the last iteration of the archiver's loop.
     is_backup_running: Cell<bool>,
     volume: Volume,
     follower: LogFollower,
@@ -361,7 +361,8 @@ impl Worker {
         now
     }
 
-    /// Extends write throttling for another lease period. Called whenever the object store is seen to be working.
+    /// Renews the time-limited throttling of writes for a lagging archive. Called whenever the object store is seen to
+    /// be working.
     fn renew_throttle_lease(&self) {
         self.follower.set_backpressure(
             self.host.throttle_bytes_per_s().map(Backpressure::ArchiveLag),

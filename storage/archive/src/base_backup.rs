@@ -15,8 +15,8 @@ use crate::parallel::parallel_map;
 use crate::replay::records_above_lsn;
 use crate::store::Store;
 
-/// Pages per part of a backup. Image object `n` holds the initialised pages of the range that starts at `n *
-/// PART_PAGES`.
+/// The number of pages in each part (page range) of a backup. Image object `n` holds the initialised pages of the range
+/// that starts at `n * PART_PAGES`.
 pub(crate) const PART_PAGES: u64 = 512;
 /// The number of pages per read request.
 pub(crate) const PAGES_PER_READ: usize = 32;
@@ -32,12 +32,12 @@ pub struct Manifest {
     pub segment_pages: u64,
 }
 
-/// The content of an [`ObjectKind::Base`] object. Format 3 wrote only `manifest`.
+/// The content of an [`ObjectKind::Base`] object. Archive format 3 wrote only `manifest`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BaseBackupContents {
     #[serde(flatten)]
     pub(crate) manifest: Manifest,
-    /// The image objects of the backup and of its parent, with their sizes.
+    /// The names and sizes of the backup's page image objects, including those of its parent backup.
     pub(crate) objects: Option<Vec<(ObjectName, u64)>>,
     /// For an incremental backup, the pages that it contains.
     pub(crate) changed: Option<PageSet>,
@@ -54,7 +54,7 @@ impl BaseBackupContents {
     }
 }
 
-/// A set of page numbers, stored as one bitmap for each range of `PART_PAGES` pages that has any.
+/// A set of page numbers, stored as one bitmap for each range of `PART_PAGES` pages that contains a page of the set.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct PageSet(BTreeMap<u64, [u64; PART_PAGES as usize / 64]>);
 
@@ -114,7 +114,7 @@ impl RunningBackup {
         }))
     }
 
-    /// Whether the log scan has finished, so that the set of pages to copy is known.
+    /// Whether the scan of the archived log for changed pages has finished, so that the set of pages to copy is known.
     pub(crate) fn is_log_scan_complete(&self) -> bool {
         self.scanned_lsn >= self.name.after
     }

@@ -126,8 +126,8 @@ impl Catalog {
         self.names().map(|name| name.upto).max().unwrap_or_default()
     }
 
-    /// Returns the log objects from an LSN up to the first hole in the log. The objects of a writer that was replaced
-    /// may overlap those of its successor.
+    /// Returns the log objects from the LSN `end` up to the first hole in the log. The objects of a writer that was
+    /// replaced may overlap those of its successor.
     pub(crate) fn contiguous_log_objects(&self, mut end: Lsn) -> impl Iterator<Item = &ObjectName> {
         self.names_of_kind(ObjectKind::Log).filter(move |log| {
             let goes_on = (log.after..=log.upto).contains(&end);

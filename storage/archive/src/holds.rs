@@ -1,6 +1,7 @@
-//! Retention holds, which prevent the objects that an on-demand clone reads from expiring.
+//! Retention holds. A clone that reads objects from the archive on demand has a hold, which keeps those objects from
+//! expiring.
 //!
-//! The command that creates a clone confirms its hold when it finishes. An unconfirmed hold expires. A confirmed hold
+//! The command that creates a clone confirms the hold when it finishes. An unconfirmed hold expires. A confirmed hold
 //! never does, because a stopped clone cannot be distinguished from a deleted one.
 
 use std::time::Duration;
@@ -51,7 +52,7 @@ impl Archive {
     }
 }
 
-/// Deletes the holds that have expired, and returns the others.
+/// Deletes the retention holds that have expired, and returns the others.
 pub(crate) fn delete_expired_holds(store: &Store) -> Result<Vec<ObjectName>> {
     let mut live = Vec::new();
     for hold in store.list_kinds(&[ObjectKind::Hold])?.names() {
@@ -82,7 +83,8 @@ pub(crate) fn confirm(store: &Store, hold: &ObjectName, clone: &str) -> Result<(
     Err(ArchiveError::Unsatisfiable("the clone's hold on the archive has expired or was released".into()))
 }
 
-/// Deletes a retention hold. If this is interrupted, the remaining objects expire later.
+/// Deletes a retention hold, which keeps a clone's archived objects from expiring. If this is interrupted, the hold's
+/// remaining objects expire later.
 pub(crate) fn release(store: &Store, hold: &ObjectName) -> Result<()> {
     store.delete(&[confirmation_name(hold)])?;
     published::remove(store, hold)?;

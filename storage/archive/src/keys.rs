@@ -10,7 +10,8 @@ use redoubt_crypto::KeyId;
 
 use crate::store::ENCRYPTED_MAGIC;
 
-/// Returns the key IDs in the headers of all objects under `folder`. Objects may be deleted concurrently.
+/// Returns the IDs of the master keys named in the headers of all objects under `folder`. Tolerates objects being
+/// deleted concurrently.
 ///
 /// # Errors
 /// When a folder or an object cannot be read.

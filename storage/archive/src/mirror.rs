@@ -20,10 +20,10 @@ use crate::point_in_time::{PgLsn, Time};
 use crate::replay::records_above_lsn;
 use crate::store::Store;
 
-/// The primary's state according to the archive, after all available log has been received.
+/// The primary's state according to the archive, after the standby has received all available log.
 #[derive(Clone, Copy, Debug)]
 pub struct ArchivedPrimaryState {
-    /// The time, by the primary's clock, before which every commit has been received.
+    /// Every commit before this time, by the primary's clock, has been received.
     pub complete_up_to_time: Time,
     /// Whether the primary was cleanly stopped at `complete_up_to_time`, with no known restart since.
     pub is_stopped: bool,
@@ -40,7 +40,7 @@ impl ArchivedPrimaryState {
     }
 }
 
-/// A standby's local copy of its primary's log. One thread may receive log while another replays it.
+/// A standby's local copy of its primary's log. One thread may receive new log objects while another replays the copy.
 pub struct LogMirror {
     origin: Arc<Origin>,
     source: Location,
@@ -59,7 +59,8 @@ pub struct LogMirror {
 struct ReceivedEnd {
     /// The newest received log object.
     last_object: ObjectName,
-    /// If a backtrack has started and its end has not been received, the LSN just before it.
+    /// If a backtrack (an in-place rewind of the volume) has started and its end has not been received, the LSN just
+    /// before its start.
     lsn_before_backtrack: Option<Lsn>,
 }
 
@@ -139,7 +140,7 @@ impl LogMirror {
         end.lsn_before_backtrack.unwrap_or(end.last_object.upto)
     }
 
-    /// Whether the received log ends in the middle of a backtrack.
+    /// Whether the received log ends in the middle of a backtrack (an in-place rewind of the volume).
     pub fn ends_in_backtrack(&self) -> bool {
         self.received_end.lock().lsn_before_backtrack.is_some()
     }
@@ -221,8 +222,8 @@ impl LogMirror {
         }
     }
 
-    /// Returns the next log object to apply, and its records that have not been applied yet, both truncated at
-    /// [`LogMirror::replayable_end`].
+    /// Returns the next log object to apply, and those of its records that have not been applied yet. Both are cut off
+    /// at [`LogMirror::replayable_end`].
     ///
     /// # Errors
     /// When the object cannot be read.

@@ -21,7 +21,8 @@ pub enum ObjectKind {
     Images,
     /// An object that stores the name of a restore point at `upto`.
     RestorePoint,
-    /// The log records in `(after, upto]`. No commit above `upto` was acknowledged before `time`.
+    /// An object with the log records in `(after, upto]`, as given in its name. No commit above `upto` was acknowledged
+    /// before the name's `time`.
     Log,
     /// An empty marker: the records in `(after, upto]` were discarded before they could be archived.
     Gap,
@@ -33,13 +34,14 @@ pub enum ObjectKind {
     /// The index of an origin (a point-in-time image of a volume). It lists the objects of each page range, as of the
     /// LSN `upto` in its name.
     Index,
-    /// The end LSNs and times of the objects that were merged into the log object with the same name.
+    /// An object that lists the end LSNs and times of the objects that were merged into the log object of the same
+    /// name.
     MergedTimes,
     /// A retention hold: an empty object that shows that a clone still reads a base backup and the backup's head (the
     /// later log, sorted by page). The hold's name matches the backup's except for `time`.
     Hold,
-    /// The location of the clone that owns the retention hold with the same name. Written once the clone has been
-    /// created.
+    /// An object with the location of a clone. It has the same name as the clone's retention hold, and is written once
+    /// the clone has been created.
     CloneLocation,
     /// A saved listing: the names and sizes of the log objects that start below the LSN `after` in the listing's own
     /// name.
@@ -110,7 +112,7 @@ impl ObjectName {
         ClockStamp { lsn: self.upto, time_us: self.time.0, epoch: self.epoch }
     }
 
-    /// Returns a key that sorts objects in the order in which they were named, independent of the clock.
+    /// Returns a key that sorts objects in the order in which their names were created, independent of the wall clock.
     pub(crate) fn sequence_key(&self) -> (Lsn, VolumeEpoch, u64) {
         (self.upto, self.epoch, self.serial)
     }
@@ -171,7 +173,7 @@ impl ObjectName {
         FullBackupId { after, epoch, serial, part_count: part, time }
     }
 
-    /// Returns the parent backup's image object for a part, if there is one.
+    /// Returns the name of the parent backup's image object for a part (page range), if there is one.
     pub(crate) fn parent_image_object_name(&self, part: u64) -> Option<Self> {
         self.parent
             .filter(|parent| part < parent.part_count)

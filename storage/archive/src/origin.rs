@@ -1,6 +1,6 @@
-//! Origins. An origin is a point-in-time image of another volume, stored in a directory so that any page can be read
-//! without a full restore. It consists of a base backup's image objects and the later log records, sorted into the same
-//! parts (page ranges). A clone's origin is fixed; a standby's advances.
+//! An origin is a point-in-time image of another volume, stored in a directory so that any page can be read without a
+//! full restore. It consists of a base backup's image objects and the later log records, sorted into the same parts
+//! (page ranges). A clone's origin is fixed. A standby's origin advances as log arrives.
 
 mod cache;
 pub(crate) mod head;
@@ -37,7 +37,8 @@ use source::OriginSource;
 /// grouped by page range.
 const MAX_UNSAVED_BYTES: usize = 64 << 20;
 /// The maximum number of seconds by which a commit's time can plausibly precede the time of its log object. A record
-/// with an older time is assumed not to be a commit, which avoids loading its page just to check.
+/// with an older time is assumed not to be a commit, which avoids loading the record's page just to check whether it is
+/// one.
 const MAX_COMMIT_AGE_S: u64 = 365 * 86_400;
 
 /// A point-in-time image of another volume, from which a clone or standby reads pages. Any thread may read pages; only
@@ -75,7 +76,7 @@ struct OriginIndex {
 }
 
 impl OriginIndex {
-    /// Returns the index of a base backup with no log applied, and its LSN.
+    /// Returns the index that describes a base backup with no log applied to it, and the backup's LSN.
     fn from_base_backup(archive: &Store, base: ObjectName) -> Result<(OriginIndex, Lsn)> {
         let (contents, mut parts) =
             (archive.get_json::<BaseBackupContents>(&base)?, BTreeMap::<_, Vec<_>>::new());
@@ -107,7 +108,7 @@ impl OriginIndex {
         Ok((store.get_json(&name)?, name.upto))
     }
 
-    /// Writes this index to `store` so that it replaces the newest one, at the same LSN.
+    /// Writes this index to `store` at the same LSN as the newest stored index, so that it replaces that index.
     fn write_as_newest(&self, store: &Store) -> Result<ObjectName> {
         let last = Self::newest_name(store)?;
         let name = ObjectName { part: last.part + 1, ..last };
@@ -125,7 +126,7 @@ struct OriginState {
     lsn: Lsn,
     /// For each part (page range), the log records that have not been saved in an object yet.
     unsaved_records: BTreeMap<u64, Vec<u8>>,
-    /// The parts (page ranges) whose pages have been loaded into `pages`, where they are current as of `lsn`.
+    /// The parts (page ranges) whose pages have been loaded into `pages`. Those pages are current as of `lsn`.
     unpacked_parts: BTreeSet<u64>,
     pages: ScratchPages,
 }
@@ -194,7 +195,7 @@ impl Origin {
     }
 
     /// Creates a temporary point-in-time image that reads from the archive and is not saved. If much log must be
-    /// applied to reach the target, it spills to `directory`.
+    /// applied to reach the target, the image spills to `directory`.
     pub(crate) fn create_temporary(
         archive: &Archive,
         plan: &RestorePlan,
@@ -219,7 +220,8 @@ impl Origin {
         origin.advance_to_target(archive, plan, commit_time, Self::save, progress).map(|()| origin)
     }
 
-    /// Applies the archived log up to a plan's target. Calls `save` whenever the record buffer is full.
+    /// Applies the archived log up to a restore plan's target. Calls `save` whenever the buffer of unsaved records is
+    /// full.
     fn advance_to_target(
         &self,
         archive: &Archive,
@@ -387,8 +389,8 @@ impl Origin {
         Ok(())
     }
 
-    /// Builds the pages of one part (page range) from its objects and unsaved log records. Returns them in their stored
-    /// form, omitting pages that were never written.
+    /// Builds the pages of one part (page range) from its stored objects and the log records that have not been saved
+    /// in an object yet. Returns the pages in their stored form, omitting those that were never written.
     fn assemble_part(&self, part: u64, objects: &[ObjectName], unsaved: &[u8]) -> Result<Vec<Page>> {
         let mut pages = BTreeMap::new();
         let change = |pages: &mut BTreeMap<PageId, Page>, name: &ObjectName, content: &[u8]| -> Result<()> {

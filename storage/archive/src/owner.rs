@@ -1,5 +1,5 @@
-//! The `owner` object of an archive folder, the only object that is ever replaced. It holds no secrets and is not
-//! encrypted.
+//! The `owner` object of an archive folder, which identifies the folder's writer. It is the only object that is ever
+//! replaced. It holds no secrets and is not encrypted.
 
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{ArchiveWriter, ClusterLocation, FolderSwitchReason, OwnerRecord};
@@ -17,8 +17,8 @@ const OWNER_OBJECT_NAME: &str = "owner";
 pub(crate) struct OwnerObject {
     pub(crate) record: OwnerRecord,
     pub(crate) heartbeat: Heartbeat,
-    /// The name of the valid saved listing, an object that lists the older log objects. A writer that has been replaced
-    /// cannot change this field.
+    /// The name of the saved listing that is currently valid. A saved listing is an object that lists the older log
+    /// objects. A writer that has been replaced cannot change this field.
     pub(crate) saved_listing: Option<ObjectName>,
     /// Whether the `owner` object was damaged. It is then treated as missing, so that it cannot block a restore, and
     /// the next writer replaces it.
@@ -26,11 +26,11 @@ pub(crate) struct OwnerObject {
     version: Option<ObjectVersion>,
 }
 
-/// The writer's heartbeat. It lets standbys distinguish an idle primary from one that cannot archive, and shows a
-/// restore how far the log once reached.
+/// The writer's heartbeat in the archive. It lets standbys distinguish an idle primary from one that cannot archive,
+/// and tells a restore how far the archived log once reached.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
-    /// Every commit before `time_us` is archived at or below this LSN.
+    /// Every commit made before `time_us` has been archived, and has an LSN at or below this one.
     pub(crate) lsn: u64,
     pub(crate) time_us: i64,
     /// Whether the writer stopped or paused at this point, with no other writer taking over.
@@ -39,10 +39,10 @@ pub(crate) struct Heartbeat {
 
 #[derive(Serialize, Deserialize)]
 struct StoredOwner {
-    /// A random value that makes every write unique. The object's version is derived from its content, so the content
-    /// must never repeat.
+    /// A random value that makes every write of the `owner` object unique. The object's version is derived from its
+    /// content, so the content must never repeat.
     nonce: u64,
-    /// The owning writer's token, epoch and cluster identity.
+    /// The owning writer's random ID, volume epoch and cluster identity.
     owner: Option<(u64, u64, [u64; 3])>,
     sealed_by: Option<u64>,
     fences: Vec<(u64, u64)>,

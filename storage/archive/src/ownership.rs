@@ -24,7 +24,8 @@ pub(crate) const CLAIM_METADATA_KEY: &str = "archive";
 /// the archive belongs to this volume's history.
 const LINEAGE_SEARCH_OBJECTS: usize = 64;
 
-/// The metadata store's record of which archive folder the cluster uses. Format 3 wrote only the first two fields.
+/// The metadata store's record of which archive folder the cluster uses. Archive format 3 wrote only the first two
+/// fields.
 #[derive(Serialize, Deserialize)]
 struct StoredClaim {
     folder: String,
@@ -141,8 +142,8 @@ impl OwnedFolder {
         Ok(())
     }
 
-    /// Adds a merged log object. The objects that it replaces are deleted later, so that a concurrent listing shows no
-    /// hole.
+    /// Adds a merged log object. The objects that it replaces are only deleted later, so that a concurrent listing of
+    /// the archive shows no hole in the log.
     pub(crate) fn put_merged(&mut self, merged: &MergedObject) -> Result<()> {
         let (newest, times) = (self.last_written_object, merged.name.times_object_name());
         // An interrupted merge may have left this object behind.
@@ -202,7 +203,7 @@ pub fn last_archiving_cluster(metadata: &dyn MetadataStore) -> Option<ClusterLoc
     decode(&metadata.read(CLAIM_METADATA_KEY).ok()??.value).ok()?.location
 }
 
-/// The epoch of the last writer that has archived, or tried to.
+/// The epoch of the last writer that has archived the volume's log, or tried to.
 pub fn last_archiving_epoch(metadata: &dyn MetadataStore) -> Option<VolumeEpoch> {
     Some(decode(&metadata.read(CLAIM_METADATA_KEY).ok()??.value).ok()?.epoch)
 }
@@ -284,7 +285,7 @@ fn match_log_prefix(
 }
 
 /// Checks whether the archive belongs to this volume's history, by comparing the archived log with the volume's, back
-/// to the last commit. One commit is enough, because its timestamp cannot occur in any other history.
+/// to the last commit. Comparing one commit is enough, because its timestamp cannot occur in any other history.
 fn check_lineage(
     store: &Store,
     catalog: &Catalog,

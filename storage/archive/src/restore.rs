@@ -77,8 +77,8 @@ impl RestorePlan {
         }
     }
 
-    /// Whether a mini-transaction that ends at `cpl` is beyond the restore target. `time` is its timestamp, if it has
-    /// one.
+    /// Whether a mini-transaction that ends at the LSN `cpl` is beyond the restore target. `time` is the
+    /// mini-transaction's timestamp, if it has one.
     pub(crate) fn is_beyond_target(&self, cpl: Lsn, time: Option<Time>) -> bool {
         cpl > self.max_lsn || self.time_limit.is_some_and(|(from, until)| cpl > from && time > Some(until))
     }
@@ -95,7 +95,7 @@ impl RestorePlan {
     }
 }
 
-/// How the catalog is built when an archive is opened for reading.
+/// How the catalog (the list of archived objects) is built when an archive is opened for reading.
 #[derive(Clone, Copy, Debug)]
 pub enum CatalogSource {
     /// List all objects in the store.

@@ -31,14 +31,14 @@ use crate::verify::describe_hole;
 pub struct RestoreTest<'a> {
     /// The volume, as opened by its writer.
     pub volume: &'a Volume,
-    /// The volume's archiver. The test does not rely on any of its cached state.
+    /// The volume's archiver. The restore test does not rely on any of the archiver's cached state.
     pub archiver: &'a Archiver,
     /// The volume's folder in the archive.
     pub folder: &'a Location,
     /// An empty directory in which to store the log since the last base backup, and the pages that change during the
     /// test.
     pub scratch_directory: &'a Path,
-    /// Returns the number of pages that a volume has used, given its page 0.
+    /// A function that returns the number of pages that a volume has used, given the volume's page 0.
     pub pages_in_use: fn(&Page) -> u64,
 }
 
@@ -49,14 +49,14 @@ pub struct RestoreTestReport {
     pub verified_point: PointInTime,
     /// The number of pages compared.
     pub compared_page_count: u64,
-    /// Problems noticed in older parts of the archive, which the test does not read.
+    /// Problems noticed in older parts of the archive. The restore test does not read those parts.
     pub warnings: Vec<String>,
 }
 
 /// Pages that have changed in the volume since the LSN under test.
 struct PagesChangedSinceTarget {
     archived_pages: ScratchPages,
-    /// The LSN and checksum that each page had when it was read from the volume.
+    /// For each changed page, the LSN and checksum that it had when it was read from the running volume.
     expected_versions: BTreeMap<PageId, (Lsn, u64)>,
 }
 
@@ -177,7 +177,8 @@ impl Archive {
     }
 }
 
-/// Hashes a sealed page. A CRC would be nearly useless here, because the page contains its own CRC.
+/// Hashes a page whose checksum field is set. A CRC would be nearly useless as the hash, because the page contains its
+/// own CRC.
 fn checksum(sealed: &Page) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(sealed.bytes());

@@ -8,7 +8,8 @@ use crate::catalog::Catalog;
 use crate::name::{FullBackupId, ObjectKind, ObjectName};
 use crate::point_in_time::Time;
 
-/// A full base backup is taken when the changes since the last full backup reach its size divided by this.
+/// A full base backup is taken when the changes since the last full backup reach that backup's size divided by this
+/// value.
 const MAX_CHANGES_DIVISOR: u64 = 4;
 /// A full base backup is taken at least once per this many retention periods, so that deleted rows eventually leave the
 /// archive.
@@ -23,8 +24,8 @@ pub struct ArchiveLimits {
     pub retention: Duration,
     /// The size limit of the archive, which takes precedence over `retention`.
     pub max_size_bytes: u64,
-    /// The amount of new log after which the archive's head (a copy of the log, sorted by page for clones) is updated.
-    /// 0 disables heads.
+    /// The number of bytes of new log after which the archive's head (a copy of the log, sorted by page for clones) is
+    /// updated. 0 disables heads.
     pub head_lag_bytes: u64,
     /// The rate at which the scrub, a background integrity check, reads archived objects back. 0 disables the scrub.
     pub scrub_bytes_per_s: u64,

@@ -54,14 +54,15 @@ const RESERVE_BYTES: u64 = 256 << 20;
 const STAGING_FOLDER: &str = "incoming";
 /// The name prefix of each volume's folder.
 pub(crate) const VOLUME_PREFIX: &str = "volume-";
-/// A long-running job abandons a request that has been failing for this long. The archiver has its own retry loop.
+/// How long a long-running job retries a failing request before it gives up. This does not apply to the archiver, which
+/// has its own retry loop.
 const LONG_RETRY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Whether stores opened by this process retry requests for `LONG_RETRY_TIMEOUT`.
 static USES_LONG_RETRIES: AtomicBool = AtomicBool::new(false);
 
-/// Makes this process retry failed bucket requests for ten minutes from now on. Meant for a process that runs one long
-/// job.
+/// From now on, makes this process retry each failed bucket request for up to ten minutes. Meant for a process that
+/// runs one long job.
 pub fn enable_long_retries() {
     USES_LONG_RETRIES.store(true, Ordering::Relaxed);
 }
@@ -135,7 +136,7 @@ impl Store {
         self
     }
 
-    /// Opens the store as a restore on a new machine would: with the current master key only.
+    /// Opens the store as a restore on a new machine would: with only the current master key, and no earlier ones.
     pub(crate) fn open_with_current_key(location: Location) -> Result<Self> {
         let keys = redoubt_crypto::is_enabled().then(MasterKeys::read_current).transpose();
         let keys = keys.map_err(|error| location.store_error(error))?.map(Arc::new);
@@ -162,8 +163,8 @@ impl Store {
         }
     }
 
-    /// Opens a volume's folder, creating it and its parent if they are missing. Higher directories are not created,
-    /// because that could put the archive under the mount point of an unmounted disk.
+    /// Opens a volume's archive folder, creating it and its parent if they are missing. Higher directories are not
+    /// created, because if a disk is not mounted, that could put the archive in the empty directory of its mount point.
     pub(crate) fn create(location: Location) -> Result<Self> {
         for directory in location.parent().directory().into_iter().chain(location.directory()) {
             make_directory(directory).map_err(|error| location.store_error(error))?;
@@ -171,8 +172,8 @@ impl Store {
         Self::open(location)
     }
 
-    /// If root created this folder inside another user's archive, changes the owner of the folder, its parent and these
-    /// objects to that user.
+    /// If root created this folder inside another user's archive, makes that user the owner of the folder, its parent
+    /// and these objects.
     pub(crate) fn chown_to_archive_owner(&self, archive: &Store, names: &[ObjectName]) -> Result<()> {
         let Some((folder, root)) = self.location.directory().zip(archive.location.directory()) else {
             return Ok(());
@@ -218,7 +219,8 @@ impl Store {
         }
     }
 
-    /// Lists all objects of an archive, including those that a writer wrote after it was fenced off.
+    /// Lists all objects of an archive, including those that a writer uploaded after it had lost ownership of the
+    /// folder.
     pub(crate) fn list(&self) -> Result<Catalog> {
         self.list_kinds(&[
             ObjectKind::BaseBackup,

@@ -80,8 +80,8 @@ impl Archive {
 }
 
 impl Catalog {
-    /// Returns the time known to have passed since a base backup. All clock jumps before `now` must already be marked
-    /// in the log.
+    /// Returns the time that is known to have passed since a base backup. All jumps of the wall clock before `now` must
+    /// already be marked in the archived log.
     pub(crate) fn base_backup_age(
         &self,
         base: &ObjectName,

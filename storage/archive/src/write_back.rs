@@ -47,7 +47,7 @@ impl RestoredVolume<'_> {
     }
 }
 
-/// The old images of the pages that have changed since a backtrack's target.
+/// The old images of the pages that have changed since the target of a backtrack (an in-place rewind of the volume).
 pub struct Backtrack {
     /// The volume's pages as of the backtrack's target.
     pub target_image: Origin,
@@ -187,7 +187,7 @@ impl Archive {
         self.catalog.base_backup_bytes(&plan.best_base_backup().full_backup())
     }
 
-    /// Returns the pages that have log records above `last`.
+    /// Returns the pages that have archived log records above `last`, up to `end`.
     fn changed_pages_in_range(&self, mut last: Lsn, end: Lsn) -> Result<BTreeSet<PageId>> {
         let (mut changed, store) = (BTreeSet::new(), &self.store);
         let log: Vec<_> = self.catalog.contiguous_log_objects(last).collect();

@@ -22,8 +22,8 @@ const POOLED_BUDGET_BYTES: u32 = 16 << 10;
 pub(crate) struct BudgetPool(AtomicUsize);
 
 impl BudgetPool {
-    /// Tries to reserve an append budget from the pool without locking. On success, the caller takes the budget when it
-    /// next holds the writer's lock.
+    /// Tries to reserve an append budget (capacity for one mini-transaction) from the pool without locking. On success,
+    /// the caller must take the budget from the pool when it next holds the writer's lock.
     pub(crate) fn try_reserve_pooled(&self, records: u32, bytes: u32) -> bool {
         records <= POOLED_BUDGET_RECORDS
             && bytes <= POOLED_BUDGET_BYTES

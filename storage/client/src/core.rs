@@ -84,7 +84,7 @@ pub(crate) struct VolumeCore {
 #[derive(Clone, Copy, Debug, Default)]
 struct DirtyFlags {
     is_queued: bool,
-    /// Whether records were appended to the group since its outgoing messages were last sent completely.
+    /// Whether records were appended to the group since the last time that all its pending messages were sent.
     has_records: bool,
 }
 
@@ -101,8 +101,8 @@ enum DrainOutcome {
 /// The writer state machine, and the groups that have something to send.
 pub(crate) struct WriteState {
     pub(crate) writer: WriterCore,
-    /// The append budgets that were reserved in advance. [`VolumeCore::budget_pool`] counts how many are still
-    /// available.
+    /// The append budgets (log capacity for one mini-transaction each) that were reserved in advance.
+    /// [`VolumeCore::budget_pool`] counts how many are still available.
     pub(crate) pooled_budgets: Vec<AppendBudget>,
     /// The node that stores each segment.
     pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
@@ -112,7 +112,7 @@ pub(crate) struct WriteState {
     must_announce_positions: bool,
     /// Bytes of page changes appended since the volume was opened, counted once rather than per copy.
     pub(crate) redo_bytes: u64,
-    /// The part of `redo_bytes` that was appended since the last send.
+    /// The number of bytes of records that were appended since the last send. They are included in `redo_bytes`.
     buffered_bytes: u64,
     /// The highest LSN for which the writer has served a node's announcement request. Such a request asks the writer to
     /// send VDL and the read floor once both have reached that LSN.
@@ -171,7 +171,8 @@ impl WriteState {
         }
     }
 
-    /// Sends one group's pending messages, round-robin over its segments, so that the copies of a batch are adjacent.
+    /// Sends one group's pending messages, round-robin over its segments, so that the copies of a batch are sent one
+    /// after another.
     fn drain_group(
         &mut self,
         pg: PgId,

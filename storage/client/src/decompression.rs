@@ -8,7 +8,8 @@ use zstd::bulk::Decompressor;
 /// a page.
 static IDLE_CONTEXTS: Mutex<Vec<Decompressor<'static>>> = Mutex::new(Vec::new());
 
-/// Decompresses a zstd frame and returns its length, or `None` if it is damaged or longer than a page.
+/// Decompresses a zstd frame into `contents` and returns the decompressed length, or `None` if the frame is damaged or
+/// expands to more than a page.
 pub fn decompress(frame: &[u8], contents: &mut [u8; PAGE_BYTES]) -> Option<usize> {
     let spare = IDLE_CONTEXTS.lock().pop();
     let mut context = spare.unwrap_or_default();

@@ -22,9 +22,10 @@ use crate::core::VolumeCore;
 const LOW_DISK_MAX_UNACKED_BYTES: u64 = 2 << 20;
 /// How long a notice that a disk is nearly full stays in effect.
 const LOW_DISK_NOTICE_LIFETIME: Duration = Duration::from_secs(5);
-/// How long VDL must stall after a disk-full notice before the writer concludes that no write quorum has free space.
+/// How long VDL must stall after a node reports a full disk before the writer concludes that no write quorum has free
+/// space.
 const QUORUM_FULL_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long an operation that frees disk space keeps waiting for the nodes to unblock it with their reserved disk
+/// How long an operation that frees disk space waits for the nodes to accept its records into their reserved disk
 /// space.
 const DISK_RESERVE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -65,7 +66,8 @@ pub(crate) struct DiskFullState {
     pub(crate) timeout: Duration,
     /// When a node last reported that its disk is nearly full.
     low_notice_at: Option<Instant>,
-    /// The LSN whose durability an operation that frees disk space is waiting for, and when the wait began.
+    /// If an operation that frees disk space is waiting for an LSN to become durable: that LSN, and when the wait
+    /// began.
     space_freeing_wait: Option<(Lsn, Instant)>,
     /// When the writer last requested that a node use its reserved disk space.
     reserve_requested_at: Option<Instant>,

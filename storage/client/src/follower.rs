@@ -110,8 +110,8 @@ impl LogFollower {
         tail.trim();
     }
 
-    /// Sets how this follower slows down writers. The setting expires after `lease`, so that a hung follower does not
-    /// slow them forever.
+    /// Sets how this log follower slows down writers. The setting expires after the duration `lease`, so that a hung
+    /// follower does not slow writers forever.
     pub fn set_backpressure(&self, backpressure: Option<Backpressure>, lease: Duration) {
         let backpressure = backpressure.map(|backpressure| (backpressure, Instant::now() + lease));
         let mut writing = self.core.write_state.lock();

@@ -56,8 +56,8 @@ impl AddGroupDriver {
         Ok(Self { machine, started_at: Instant::now() })
     }
 
-    /// Runs the state machine that adds the group to completion. If the outer result is an error, the work is
-    /// unfinished and this must be called again. `wait` returns the responses that arrive before a deadline.
+    /// Drives the state machine until it has finished adding the group. An error in the outer result means that the
+    /// work is unfinished, and this must be called again. `wait` returns the responses that arrive before a deadline.
     pub(crate) fn run(
         &mut self,
         metadata: &dyn MetadataStore,

@@ -26,7 +26,8 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 const SURVEY_REPEAT_THRESHOLD: Duration = Duration::from_secs(2);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The retry interval for requests that are sent to every group of a volume.
+/// The retry interval for requests that are sent to all protection groups of a volume. It grows with the number of
+/// groups.
 pub(crate) fn resend_interval(groups: u32) -> Duration {
     Duration::from_millis(250) + groups * Duration::from_micros(100)
 }
@@ -158,7 +159,8 @@ fn run_survey(
     }
 }
 
-/// Writes `layout` to the metadata store. The volume record is written last, so an interrupted restore is repeated.
+/// Writes `layout` to the metadata store. The volume record is written last, so that an interrupted write is detected
+/// and the layout is restored again.
 fn write_layout(
     metadata: &dyn MetadataStore,
     found: Option<(VolumeRecord, u64)>,
@@ -204,8 +206,8 @@ fn write_layout(
 /// Infers which nodes are active (receive new segments) by comparing `layout` with `stored`.
 ///
 /// A node that has segments only in `layout` was added, and one that has segments only in `stored` was drained. An
-/// earlier restore may already have rewritten some groups, so each zone is also filled up to the number of nodes that a
-/// group needs.
+/// earlier, interrupted restore of the layout may already have rewritten some groups in `stored`, so nodes are also
+/// added to each zone until it has as many as a group needs.
 fn infer_active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zone)> {
     fn member_nodes<'a>(groups: impl Iterator<Item = &'a Arc<Membership>>) -> BTreeSet<(NodeId, Zone)> {
         groups.flat_map(|group| group.members()).map(|member| (member.node, member.zone)).collect()

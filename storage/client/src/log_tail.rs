@@ -16,13 +16,13 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// The state of one log follower: which records and page versions must be retained for it.
 pub(crate) struct FollowerState {
-    /// The LSN up to which the follower has released the records. It still needs the later ones.
+    /// The LSN up to which the log follower no longer needs records. Later records must be retained for it.
     pub(crate) released_lsn: Lsn,
     /// The maximum number of bytes to retain for the follower.
     pub(crate) limit_bytes: usize,
-    /// The LSN above which this follower prevents the read floor from rising.
+    /// The log follower prevents the read floor from rising above this LSN.
     pub(crate) pinned_read_floor: Lsn,
-    /// How the follower slows down writers, and when that expires.
+    /// How the log follower slows down writers, and when that setting expires.
     pub(crate) backpressure: Option<(Backpressure, Instant)>,
     pub(crate) waker: Box<dyn Fn() + Send>,
 }

@@ -202,8 +202,9 @@ fn run_tick_loop(watched: &Weak<VolumeCore>) {
 }
 
 impl Volume {
-    /// Sets the list of all nodes that have joined the cluster. Those that the volume does not use serve as spares: one
-    /// replaces any node that has been unreachable for `replace_after`. Takes effect at the next `reload_placement`.
+    /// Sets the list of all nodes that have joined the cluster. The nodes that the volume does not use serve as spares,
+    /// and a spare replaces any node that has been unreachable for `replace_after`. Takes effect at the next
+    /// `reload_placement`.
     pub fn set_spares(&self, joined: BTreeMap<NodeId, Zone>, replace_after: Option<Duration>) {
         let mut turn = self.core.membership_changes.store_state.lock();
         (turn.joined_nodes, turn.replace_after) = (joined, replace_after);

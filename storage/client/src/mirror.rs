@@ -11,8 +11,8 @@ use std::time::UNIX_EPOCH;
 use crate::error::MetadataError;
 use crate::metadata::{MetadataStore, ValueWithRevision};
 
-/// The metadata keys of which each cluster member keeps a local copy. The others need no copy: the layout is rebuilt
-/// from the segments, and roles and addresses are announced again.
+/// The metadata keys of which each cluster member keeps a local copy. The other keys need no copy: the volume layout is
+/// rebuilt from the segments, and roles and addresses are announced again.
 pub const MIRRORED_KEYS: &[&str] =
     &["registry", "credentials", "configuration", "origin", "archive", "archive-location", "reservation"];
 
@@ -20,7 +20,7 @@ const TRAILER_PREFIX: &str = "\n#version ";
 const TRAILER_BYTES: usize = TRAILER_PREFIX.len() + 16 + 1 + 16;
 
 /// The version of a mirrored metadata value: its change count and the time of its last change. Of two values with the
-/// same count, the later one ranks lower, because it was derived from a stale value.
+/// same count, the one changed later counts as older, because it was derived from a stale value.
 type Version = (u64, Reverse<u64>);
 
 /// A metadata store together with this cluster member's local copy of it.

@@ -20,8 +20,8 @@ const LEAVING_NODES_KEY: &str = "leaving";
 pub struct Placement {
     /// The active nodes, which receive new segments.
     pub active_nodes: Vec<(NodeId, Zone)>,
-    /// The number of segments that the volume still needs on each node. A node has an entry of zero while the removal
-    /// of its last segment is stored but not yet in effect.
+    /// The number of segments that the volume still needs on each node. A node's entry is zero while the removal of its
+    /// last segment is in the metadata store but not yet in effect.
     pub segment_counts: BTreeMap<NodeId, usize>,
     /// The number of full (not tail) segments on each node.
     pub full_segment_counts: BTreeMap<NodeId, usize>,
@@ -70,7 +70,7 @@ impl Placement {
         }
     }
 
-    /// Stores the list of drained nodes that the writer still needs.
+    /// Writes to the metadata store the list of nodes that are being drained but that the writer still needs.
     pub(crate) fn store_leaving_nodes(
         metadata: &dyn MetadataStore,
         nodes: &BTreeSet<NodeId>,

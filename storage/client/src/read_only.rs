@@ -106,8 +106,8 @@ impl ReadOnlyVolume {
         }
     }
 
-    /// Whether every group has a connected full segment. If not, this checks in the metadata store whether the segments
-    /// have moved.
+    /// Whether every protection group has a connected full segment (one that stores pages). If not, checks in the
+    /// metadata store whether the segments have moved.
     pub fn is_readable(&self) -> bool {
         let reaches = |layout: &Layout| {
             let unreachable = self.unreachable_nodes.lock();
@@ -122,7 +122,8 @@ impl ReadOnlyVolume {
         as_known || Layout::read(&*self.metadata).is_ok_and(|layout| reaches(&layout))
     }
 
-    /// Starts reading several pages, without the retries of `read_page`. Call the result to wait for them.
+    /// Starts reading several pages, without the retries of `read_page`. Call the returned closure to wait for the
+    /// pages.
     pub fn start_read(self: Arc<Self>, pages: &[PageId], at: Lsn) -> impl StartedRead + use<> {
         ranges::start_shared_read(self, pages, at)
     }

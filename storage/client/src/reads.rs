@@ -346,8 +346,8 @@ pub(crate) trait PageSource {
     /// Requeues the segments that rejected a read for a transient reason, after a short delay and with the current
     /// epochs. Returns whether a response is still possible.
     ///
-    /// It is called once all segments were tried. The retry matters because the only up-to-date full segment may just
-    /// have failed.
+    /// This is called once all segments have been tried. Retrying matters because the only full segment that was up to
+    /// date may just have failed.
     fn requeue_retryable_segments(&self, asking: &mut ActiveRead) -> Result<bool, VolumeError> {
         let mut state = asking.pending.state.lock();
         let again: Vec<_> =

@@ -186,8 +186,8 @@ impl MessageReceiver {
     /// Does the volume's periodic work. It sends VDL and the read floor to the nodes if they have advanced, and checks
     /// whether this writer is fenced. With `resend`, it also resends unacknowledged messages.
     ///
-    /// A transport must call this every few round trips if it can lose messages, or if its nodes learn those LSNs only
-    /// from messages.
+    /// A transport must call this every few round trips if it can lose messages, or if its nodes learn VDL and the read
+    /// floor only from messages.
     pub fn tick(&self, resend: bool) {
         if let Some(core) = self.shared.core.get() {
             core.tick(resend);
@@ -330,7 +330,7 @@ impl Volume {
 }
 
 /// The number of LSNs that a clone or restored volume skips after those of its source volume, so that any LSN shows
-/// which of the two it belongs to.
+/// whether it belongs to the source or to the new volume.
 const BRANCH_GAP_LSNS: u64 = 1 << 40;
 
 /// Creates the segments of group 0 and records the group in the metadata store.

@@ -19,8 +19,8 @@ use crate::core::{VolumeCore, WriteState};
 use crate::disk_full::FreeingSpaceGuard;
 use crate::volume::{STALL_TIMEOUT, Volume};
 
-/// The number of bytes that a thread may append without requesting admission from the write throttle. Beyond that, it
-/// is forced to wait at its next reservation.
+/// The number of bytes that a thread may append without requesting admission from the write throttle. Beyond that, the
+/// thread is forced to wait when it next reserves log capacity.
 const FORCED_ADMISSION_BYTES: u32 = 16 * BYTES_PER_ADMISSION;
 /// How long a node's report of its log usage stays in effect. The node repeats it every second.
 const LOG_USAGE_LIFETIME: Duration = Duration::from_millis(2500);
@@ -53,7 +53,7 @@ pub enum Backpressure {
     /// Writers are slowed according to how much of the log follower's memory limit is in use. The value is the minimum
     /// write rate, in bytes per second for all sessions together.
     ArchiveLag(NonZeroU64),
-    /// Writers are slowed according to a lag that the follower measures itself.
+    /// Writers are slowed down according to a lag that the log follower measures itself.
     MeasuredLag(Pressure),
 }
 
@@ -131,8 +131,9 @@ impl ThrottleDriver {
         }
     }
 
-    /// Converts `now` to the throttle's clock, in microseconds. The clock starts at one second, so that a session that
-    /// was never admitted does not appear to be a fast writer.
+    /// Converts `now` to the throttle's clock, in microseconds. The clock starts at one second rather than zero.
+    /// Otherwise a session that was never admitted would seem to have been admitted just now, and so to be writing
+    /// fast.
     pub(crate) fn clock_us(&self, now: Instant) -> u64 {
         1_000_000 + now.duration_since(self.started_at).as_micros() as u64
     }
@@ -143,8 +144,8 @@ impl ThrottleDriver {
         self.waiting_sessions.get(&self.machine.next_ticket_number()?).cloned()
     }
 
-    /// How full the fullest node's log is, in thousandths. A quorum tolerates one slow node, so with `has_spare_node`
-    /// the second fullest node is used instead.
+    /// How full the fullest node's log is, in thousandths. If `has_spare_node` is true, the write quorum can do without
+    /// one slow node, so the second fullest node is used instead.
     fn log_usage_permille(&mut self, now: Instant, has_spare_node: bool) -> u16 {
         self.log_usage_reports.retain(|_, fill| now < fill.expires_at);
         let fullest =

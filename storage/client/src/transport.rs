@@ -35,8 +35,8 @@ pub trait Transport: Send + Sync {
         true
     }
 
-    /// Signals that there are messages to collect with [`crate::MessageReceiver::drain_outgoing`]. The transport
-    /// collects them when it is ready to send, and until then they accumulate.
+    /// Signals that there are messages to collect with [`crate::MessageReceiver::drain_outgoing`]. The messages
+    /// accumulate until the transport is ready to send and collects them.
     fn notify_outgoing(&self);
 
     /// Like `notify_outgoing`, but the transport may collect and send the messages on the caller's thread. The caller
@@ -54,7 +54,7 @@ pub struct DrainOptions<'a> {
     pub accepts_messages: &'a dyn Fn(NodeId, PgId) -> bool,
     /// The pacing mode, which determines how many batches are sent and to which segments.
     pub pace: SendPacing,
-    /// The approximate limit on bytes of records, counting every copy. With zero, only messages without records are
-    /// collected.
+    /// The approximate limit on the bytes of records to collect, counting the copy for each segment separately. If
+    /// zero, only messages without records are collected.
     pub max_bytes: usize,
 }

@@ -39,8 +39,8 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Whether a page with this LSN is still unchanged from the volume that this one was cloned from. The page's next
-    /// record must then be a full image, which the reservation has space for.
+    /// Whether a page with this LSN is still unchanged from the volume that this one was cloned from. If so, the page's
+    /// next record must be a full image. The reservation includes space for that.
     #[inline]
     pub fn is_inherited(&self, page_lsn: Lsn) -> bool {
         page_lsn <= self.core.reads.clone_origin.origin_lsn() && page_lsn > Lsn::ZERO

@@ -80,8 +80,8 @@ impl Waiters {
         queue.take_ready_wakers(vdl)
     }
 
-    /// Makes commit waits fail until VDL advances again. Dequeues all waiters, so that each checks whether it is
-    /// affected.
+    /// Makes commits that wait for durability fail until VDL advances again. Dequeues all waiters, so that each checks
+    /// whether it is such a commit.
     pub(crate) fn mark_stalled(&self) -> ReadyWakers {
         let mut queue = self.queue.lock();
         queue.is_stalled = true;

@@ -27,7 +27,8 @@ use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage, check_name};
 /// The kind of file operation to fail once with EIO. See [`CrashSimStorage::inject`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
-    /// A write fails. The first half of its bytes is still written, except to a control file, which is unchanged.
+    /// A write fails. The first half of its bytes is still written, unless the target is a control file, which stays
+    /// unchanged.
     Write,
     /// A flush fails. Its data is lost, although the file appears clean afterwards.
     Flush,
@@ -35,8 +36,8 @@ pub enum Fault {
     Read,
 }
 
-/// The storage of one simulated machine. Clones share it. It survives [`CrashSimStorage::kill`], but its open devices
-/// do not.
+/// The storage of one simulated machine. Clones share it. It survives a simulated crash ([`CrashSimStorage::kill`]),
+/// but its open files do not.
 #[derive(Clone, Debug, Default)]
 pub struct CrashSimStorage {
     disk: Arc<Mutex<Disk>>,
@@ -68,8 +69,8 @@ impl CrashSimStorage {
         self.disk().faults.insert((name.to_owned(), fault));
     }
 
-    /// Simulates a bad sector: every read that includes this byte fails with EIO until it is rewritten. Persists across
-    /// a kill.
+    /// Simulates a bad sector: every read that includes this byte fails with EIO until the byte is rewritten. The fault
+    /// persists across a simulated crash.
     pub fn inject_bad_sector(&self, name: &str, offset: u64) {
         self.disk().bad_sectors.push((name.to_owned(), offset));
     }
@@ -355,7 +356,8 @@ impl FileHandle {
         self.storage.disk().files.get(&self.file_id).map_or(0, SimulatedFile::len_bytes)
     }
 
-    /// Runs an operation on this file, passing it the injected fault of this kind, if there is one.
+    /// Runs an operation on this file. If a fault of this kind was injected, the operation is passed that fault as an
+    /// error.
     fn with_fault<T>(
         &self,
         fault: Fault,

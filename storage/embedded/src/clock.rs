@@ -40,8 +40,8 @@ pub(crate) fn thread_schedstat_path() -> PathBuf {
 
 /// Returns the CPU time of this process, minus that of the threads whose `schedstat` files are given.
 ///
-/// If the kernel has no per-thread statistics, those threads are included. A shard that builds page images then
-/// mistakes its own work for competing load, and pauses occasionally.
+/// If the kernel has no per-thread statistics, nothing is subtracted. A shard that builds page images then mistakes its
+/// own work for competing load, and pauses occasionally.
 fn cpu_time_of_other_threads(statistics: &[PathBuf]) -> Duration {
     let taken_ns = |thread: &PathBuf| fs::read_to_string(thread).ok()?.split(' ').next()?.parse::<u64>().ok();
     let own_ns = statistics.iter().filter_map(taken_ns).sum();

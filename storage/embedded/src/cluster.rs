@@ -41,7 +41,8 @@ pub struct EmbeddedCluster;
 /// Keeps a cluster running. When it is dropped, the nodes finish their pending requests and stop.
 pub struct ClusterHandle {
     shards: Shards,
-    /// The directory lock. It is released last, because another process may then open the directory.
+    /// The lock on the data directory. It is released last, because another process may open the directory as soon as
+    /// it is released.
     _lock: Option<DirectoryLock>,
 }
 
@@ -192,8 +193,8 @@ fn open_storage(directory: &Path, options: &EmbeddedOptions) -> io::Result<DiskS
     DiskStorage::open(directory, options.io_backend, PortableOptions::for_shards(options.shard_count))
 }
 
-/// Handles a fatal shard error, by stopping the process or failing the volume. After such an error, only rereading the
-/// disk can show what is durable.
+/// Handles a fatal shard error, by stopping the process or failing the volume. The shard cannot continue, because only
+/// rereading the disk could show what is durable.
 fn handle_shard_failure(error: &ShardError, on_failure: FailureAction, receiver: &MessageReceiver) {
     match on_failure {
         FailureAction::FailVolume => receiver.fail(error.to_string()),

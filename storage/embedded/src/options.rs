@@ -12,7 +12,8 @@ use crate::cluster::ClusterError;
 /// The action taken on a fatal shard error, such as a failed flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureAction {
-    /// Print one line and exit the process, because only rereading the disk can tell what is durable.
+    /// Print a one-line error and exit the process, because after a storage failure only rereading the disk can tell
+    /// what is durable.
     StopProcess,
     /// Return an error to everything that waits on the volume, and let the caller decide how to proceed.
     FailVolume,

@@ -36,7 +36,7 @@ impl Scheduler for SystemScheduler {
     }
 
     /// Returns how long the thread has waited for a CPU. It is zero if the kernel keeps no such statistics, in which
-    /// case coalescing never pauses.
+    /// case a node never pauses coalescing to yield the CPU.
     fn run_queue_time(&self) -> Duration {
         let statistics = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
         Duration::from_nanos(statistics.split(' ').nth(1).and_then(|field| field.parse().ok()).unwrap_or(0))

@@ -49,7 +49,7 @@ pub type ConnectOutbound = Box<dyn FnOnce() -> io::Result<Box<dyn Outbound>> + S
 pub struct Shards {
     handles: Vec<ShardHandle>,
     threads: Vec<JoinHandle<Result<(), ShardError>>>,
-    /// The sender whose drop ends the thread that ticks the shards.
+    /// Dropping this sender stops the clock thread, which ticks the shards.
     clock_stop_sender: Option<mpsc::Sender<()>>,
     /// One sender for each helper thread, which works on pages but runs no shard. Dropping a sender ends its thread.
     helper_stop_senders: Vec<oneshot::Sender<()>>,
@@ -140,8 +140,8 @@ impl Shards {
         Ok(shards)
     }
 
-    /// The same as [`Self::start`], but without type parameters, so that the caller's crate does not compile the whole
-    /// storage node again.
+    /// Like [`Self::start`], but without type parameters, so that the storage node's code is not monomorphized again in
+    /// the caller's crate.
     ///
     /// # Errors
     /// Same as `start`.

@@ -28,7 +28,8 @@ const MAX_POOLED_BUFFERS: usize = 4;
 const MIN_POOLED_BYTES: usize = 64 << 10;
 const MAX_POOLED_BYTES: usize = 512 << 10;
 /// The size of a huge page. Buffers above `MAX_POOLED_BYTES`, up to [`HUGE_BUFFER_BYTES`], are backed by huge pages, so
-/// that a direct write reaches the device in a few segments instead of hundreds. One such buffer is pooled.
+/// that a direct write reaches the device as a few contiguous pieces of memory instead of hundreds. One such buffer is
+/// pooled.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 const HUGE_BUFFER_BYTES: usize = 2 * HUGE_PAGE_BYTES;
 const HUGE_BACKING_BYTES: usize = HUGE_BUFFER_BYTES + HUGE_PAGE_BYTES;

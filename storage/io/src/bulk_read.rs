@@ -24,7 +24,7 @@ use crate::portable::IoThreadPool;
 
 /// The maximum size of one bulk read, all of which is held in memory at once.
 pub const MAX_BULK_READ_BYTES: usize = 4 << 20;
-/// The maximum number of concurrent reads for one request, and the size of the ring.
+/// The maximum number of concurrent reads for one request. Also the size of the io_uring queue.
 const MAX_READS_IN_FLIGHT: usize = 64;
 
 /// A byte range of a file.

@@ -125,7 +125,7 @@ fn sleep_allowing_inline_poll<F: Future>(
     Ok(polled.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
-/// The future's waker. It makes a system call only while the loop sleeps.
+/// The waker of the event loop's future. Waking makes a system call only if the loop is asleep.
 pub(crate) struct LoopWaker {
     state: AtomicU8,
     event_fd: OwnedFd,
@@ -133,7 +133,7 @@ pub(crate) struct LoopWaker {
 }
 
 impl LoopWaker {
-    /// Polls the woken future on the calling thread, and wakes the loop's thread if work remains.
+    /// Polls the woken future on the calling thread, and wakes the event loop's own thread if work remains.
     pub(crate) fn poll_on_this_thread(&self) {
         if std::thread::panicking() || !self.poll_slot.call() {
             self.signal_eventfd();

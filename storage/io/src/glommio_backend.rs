@@ -22,10 +22,11 @@ pub(crate) use file::GlommioFile;
 pub(crate) use probe::{io_uring_unavailable_reason, unavailable_reason};
 pub(crate) use watch::GlommioWatch;
 
-/// The registered (pinned) memory of one executor, in bytes. glommio's default is 10 MiB for each of three rings. A
-/// larger batch uses ordinary memory.
+/// The memory that one executor registers with the kernel (pins), in bytes. glommio's default is 10 MiB for each of
+/// three rings. A batch that is larger than this uses ordinary memory.
 const IO_MEMORY_BYTES: usize = 512 << 10;
-/// The number of in-flight operations that a ring can hold. A shard has one write and a few page reads.
+/// The number of in-flight operations that an io_uring can hold. A shard has only one write and a few page reads in
+/// flight at a time.
 const RING_DEPTH: usize = 64;
 /// The executor's preemption interval, chosen so that the timer never fires. With only one task, preemption is not
 /// needed, and in glommio 0.9 it can lose a wake-up. That happens if the timer fires after the task becomes ready but

@@ -16,7 +16,7 @@ use crate::event_loop::LoopWaker;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LendingPhase {
     None,
-    /// The thread is inside `lend_thread`, and may be used to poll the future of the event loop that it wakes.
+    /// The thread is inside `lend_thread`. If it wakes an event loop, it may be used to poll that loop's future.
     Offered,
     /// The thread is polling another thread's future.
     Lent {
@@ -58,7 +58,7 @@ pub(crate) fn borrow_thread(loop_waker: &Arc<LoopWaker>) -> bool {
         })
 }
 
-/// Whether this thread is polling another thread's future.
+/// Whether this thread is lent to another thread's event loop, that is, is currently polling that loop's future.
 pub(crate) fn is_thread_lent() -> bool {
     matches!(LENDING_PHASE.get(), LendingPhase::Lent { .. })
 }
@@ -71,7 +71,8 @@ pub(crate) fn take_write_permit() -> bool {
             == LendingPhase::Lent { may_write: true }
 }
 
-/// The slot in which a sleeping event loop publishes the function that polls its future.
+/// The place where a sleeping event loop publishes the function that polls its future, so that another thread can call
+/// it.
 #[derive(Default)]
 pub(crate) struct PollSlot(Mutex<Option<PollPointer>>);
 
@@ -111,7 +112,7 @@ impl PollSlot {
         sleep()
     }
 
-    /// Calls the published poll function. Returns false if there is none.
+    /// Calls the poll function that the sleeping event loop has published in this slot. Returns false if there is none.
     pub(crate) fn call(&self) -> bool {
         // SAFETY: while the pointer is in the slot, `share` has the function borrowed; the lock makes this the only call.
         self.lock().as_mut().is_some_and(|pointer| unsafe { pointer.0.as_mut()() })

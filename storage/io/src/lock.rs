@@ -4,10 +4,11 @@
 //! only this part works across machines on a network file system. But the file can be deleted, so the second part locks
 //! the directory itself.
 //!
-//! The second part cannot be a `flock`, because a directory has only one and 0.5.0 waits for it at every start. It is a
-//! byte-range lock on the open file description. A directory cannot be opened for writing, so only read locks are
-//! possible. A process therefore sets its own lock first, and then checks for another's. If two processes do this at
-//! the same time, at least one sees the other.
+//! The second part cannot be a `flock`, because a directory has only one `flock`, and release 0.5.0 waits for that one
+//! at every start. The second part is therefore a byte-range lock on the directory's open file description. A directory
+//! cannot be opened for writing, so only read locks are possible, and those do not exclude each other. A process
+//! therefore sets its own lock first, and then checks for another's. If two processes do this at the same time, at
+//! least one sees the other.
 
 use nix::fcntl::{FcntlArg, fcntl};
 use std::fs::{File, OpenOptions, TryLockError};
@@ -20,7 +21,8 @@ const LOCK_FILE_NAME: &str = ".lock";
 /// Each lock name maps to a range of this many bytes in the directory, for byte-range locking. A process locks the byte
 /// whose offset in the range is its process ID. Linux keeps process IDs below this number.
 const LOCK_RANGE_BYTES: i64 = 1 << 22;
-/// The byte-range lock on the directory cannot be waited for, so it is polled at this interval.
+/// How often to retry the directory's byte-range lock. It must be polled, because there is no way to block until it is
+/// free.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Why a directory could not be locked.

@@ -27,7 +27,7 @@ const TEMP_PREFIX: &str = ".tmp-";
 /// Options for a [`PortableStorage`].
 #[derive(Clone, Copy, Debug)]
 pub struct PortableOptions {
-    /// Whether log files bypass the page cache where they can.
+    /// Whether log files use direct I/O, bypassing the page cache, where the file system supports it.
     pub uses_direct_io_for_log: bool,
     /// The number of threads for writes and flushes of logs. With two, a write can proceed while an earlier one is
     /// flushed.
@@ -49,7 +49,8 @@ impl PortableOptions {
     }
 }
 
-/// Storage in a directory. Clones share it; the threads end with the last clone and the last open file.
+/// Storage in a directory. Clones share it. Its I/O threads exit once the last clone and the last open file are
+/// dropped.
 #[derive(Clone, Debug)]
 pub struct PortableStorage {
     root: Arc<Path>,
@@ -257,8 +258,8 @@ fn visit_files(directory: &Path, visit: &mut impl FnMut(&Path) -> io::Result<()>
     Ok(())
 }
 
-/// Whether an entry has a valid storage name. Other entries are skipped: a file system's `lost+found` cannot even be
-/// listed.
+/// Whether a directory entry's name is valid for a storage file. Other entries must be skipped: a file system's
+/// `lost+found`, for example, cannot even be listed.
 fn has_storage_name(entry: &fs::DirEntry) -> bool {
     entry.file_name().to_str().is_some_and(|name| check_name(name).is_ok())
 }

@@ -50,8 +50,8 @@ impl DiskReserve {
 #[derive(Clone, Copy)]
 pub(crate) enum FileKind {
     Log,
-    /// A page file. It may use half of the reserved disk space, because a log can shrink only after its records are in
-    /// the page files.
+    /// A page file. It may use half of the reserved disk space, because a log can shrink only after its records have
+    /// been applied to the page files.
     Pages,
 }
 

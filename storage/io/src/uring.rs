@@ -28,7 +28,8 @@ use crate::watch::WatchedSocket;
 
 pub(crate) use file::UringFile;
 
-/// The number of entries in the submission queue. More operations than that take more system calls.
+/// The number of entries in the io_uring submission queue. Submitting more operations than that at once takes
+/// additional system calls.
 const SUBMISSION_QUEUE_ENTRIES: u32 = 256;
 /// The `user_data` of the request that polls the wake-up eventfd.
 const WAKE_FD_KEY: u64 = u64::MAX;

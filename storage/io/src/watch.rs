@@ -55,8 +55,8 @@ impl SocketWatch {
         Ok(Self(WatchBackend::EventLoop(watched)))
     }
 
-    /// Whether the socket was found readable since the last call. It is reported again for as long as a datagram
-    /// remains.
+    /// Whether the socket was found readable since the last call. It keeps being reported as readable for as long as it
+    /// has an unread datagram.
     pub fn take_readable(&mut self, context: &mut Context<'_>) -> bool {
         match &mut self.0 {
             WatchBackend::EventLoop(watched) => watched.is_readable.take(),
@@ -90,7 +90,7 @@ pub(crate) fn has_watched_sockets() -> bool {
     WATCHED_SOCKETS.with_borrow(|all| !all.is_empty())
 }
 
-/// Collects this thread's armed sockets, and returns the earliest of their deadlines.
+/// Collects the sockets that tasks on this thread are waiting on, and returns the earliest of their deadlines.
 pub(crate) fn collect_armed_sockets(sockets: &mut Vec<Rc<WatchedSocket>>) -> Option<Instant> {
     WATCHED_SOCKETS.with_borrow(|all| {
         sockets.extend(

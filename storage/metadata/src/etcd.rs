@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const DEFAULT_PORT: u16 = 2379;
 /// The request timeout when there is another server to try.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(600);
-/// The request timeout when there is no other server to try.
+/// The request timeout when the etcd cluster has no other server to try.
 const SINGLE_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a write when there is another server to try.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,7 +21,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The key to which every compare-and-set also writes a random ID. If the response is lost, that ID shows whether the
 /// write was applied.
 const WRITE_ID_KEY: &str = "receipt";
-/// The maximum number of later versions of a key that are searched for a write whose response was lost.
+/// The maximum number of a key's later versions that are searched to find out whether a write was applied, after its
+/// response was lost.
 const MAX_VERSIONS_TO_SEARCH: usize = 64;
 /// The gRPC status codes for a token that has expired, or that predates a change to etcd's users.
 const STALE_TOKEN_CODES: [u64; 3] = [2, 3, 16];

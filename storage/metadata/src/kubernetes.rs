@@ -106,7 +106,8 @@ impl KubernetesStore {
         }
     }
 
-    /// Returns the random ID of the last write, to any key, that a read has seen. It sends no request.
+    /// Returns the random ID of the most recent write, to any key, that an earlier read has seen. This call sends no
+    /// request.
     pub fn last_seen_write_id(&self) -> Option<u64> {
         self.cached_records.lock().1.last_write_id()
     }

@@ -1,4 +1,4 @@
-//! Treats unreadable sectors as corruption, by substituting contents that fail every checksum.
+//! Treats unreadable sectors as corruption: their contents are replaced with bytes that fail every checksum.
 
 use std::io;
 

@@ -23,11 +23,11 @@ use crate::time_slice::SliceMeasure;
 
 /// The interval between periodic ticks.
 const PERIODIC_TICK_MS: u64 = 1_000;
-/// The interval between two periodic ticks counts as idle only if fewer bytes of records than this arrive.
+/// The interval between two periodic ticks counts as idle only if less than this many bytes of records arrive in it.
 const MAX_IDLE_RECORD_BYTES: u64 = 64 << 10;
 /// After this many consecutive idle periodic ticks, the shard is expected to stay idle for a while.
 const TICKS_UNTIL_IDLE: u32 = 20;
-/// The shard is not idle if this many pages are read between two periodic ticks.
+/// The shard does not count as idle if at least this many pages are read between two periodic ticks.
 const BUSY_PAGES_PER_TICK: u64 = 500;
 /// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, which are a
 /// second apart. Such CPU use means that the engine is busy with pages that are all in memory.
@@ -70,11 +70,11 @@ pub trait Outbound {
         true
     }
 
-    /// Called before the shard is polled, so that a transport on the same thread can deliver incoming messages.
+    /// Called before each poll of the shard, so that a transport on the same thread can deliver incoming messages.
     fn before_poll(&self, _context: &mut Context<'_>) {}
 
-    /// Called after the shard is polled, so that a transport on the same thread can send, and can arrange to wake the
-    /// shard when more messages arrive.
+    /// Called after each poll of the shard. It lets a transport on the same thread send its messages, and arrange to
+    /// wake the shard when more arrive.
     fn after_poll(&self, _context: &mut Context<'_>) {}
 }
 
@@ -96,7 +96,7 @@ struct ShardClock {
     periodic_ticks: AtomicU64,
     /// The time of the last tick.
     now_ms: AtomicU64,
-    /// The time at which the catch-up state machine next needs the write loop to run.
+    /// The time at which the state machine that fetches missing records from peers next needs the write loop to run.
     deadline_ms: AtomicU64,
     is_idle: AtomicBool,
 }
@@ -142,7 +142,7 @@ pub struct ShardCounters {
     pub damage_repaired: u64,
     /// The number of page stores that are currently unreadable and being rebuilt from other stores.
     pub stores_lost: u64,
-    /// How many times a page could not be materialised from any node's copies.
+    /// How many times a page could not be built from any node's copies of its image and records.
     pub damage_unrepairable: u64,
     /// The bytes of log records that writers sent.
     pub writer_record_bytes: u64,
@@ -193,7 +193,7 @@ struct Inbox {
     reads: VecDeque<(SenderId, Message)>,
     batch_sources: Vec<(SenderId, Arc<dyn BatchSource>)>,
     ready_senders: Vec<SenderId>,
-    /// Senders whose records were not fetched because the log had no space for them.
+    /// The senders whose records the shard did not fetch because the log had no space for them.
     senders_awaiting_space: Vec<SenderId>,
     /// Whether the write loop must run, even if there are no messages.
     is_poll_due: bool,
@@ -258,13 +258,13 @@ impl ShardHandle {
         Self::default()
     }
 
-    /// Like `new`, for a shard that shares its page jobs with other threads.
+    /// Like `new`, for a shard that shares its page jobs (CPU work such as decompression) with other threads.
     pub fn with_shared_page_work(page_work: PageJobPool) -> Self {
         Self { page_work, ..Self::default() }
     }
 
-    /// Makes the shard measure the time slices of its tasks with the clock. Otherwise it counts steps, as a simulation
-    /// requires.
+    /// Makes the shard measure the time slices of its tasks with the clock. By default it counts steps of work instead,
+    /// as a deterministic simulation requires.
     #[must_use]
     pub fn with_timed_slices(self) -> Self {
         Self { slicing: SliceMeasure::Time, ..self }
@@ -327,7 +327,7 @@ impl ShardHandle {
         inbox.batch_sources.push((from, source));
     }
 
-    /// Returns the senders that have registered a batch source.
+    /// Returns the senders that have registered a source from which the shard pulls their batches of records.
     pub(crate) fn connected_senders(&self) -> Vec<SenderId> {
         self.inbox().batch_sources.iter().map(|(origin, _)| *origin).collect()
     }
@@ -340,9 +340,9 @@ impl ShardHandle {
         inbox.senders_awaiting_space.retain(|origin| *origin != from);
     }
 
-    /// Advances the shard's clock to `now`, the monotonic time since its start, and returns when to call again. This is
-    /// the shard's only timer, in every deployment and in the simulator. `other_cpu_time` is called once a second, for
-    /// `periodic_tick`.
+    /// Advances the shard's clock to `now`, the monotonic time since the shard started, and returns when to call again.
+    /// This is the shard's only timer, in every deployment and in the simulator. `other_cpu_time` returns the CPU time
+    /// used by the rest of the process, and is called once a second, for `periodic_tick`.
     pub fn tick(&self, now: Duration, other_cpu_time: impl FnOnce() -> Duration) -> Duration {
         // Rounding keeps a late tick from shifting the timers that it starts.
         let now_ms = now.as_millis() as u64 / CATCH_UP_TICK_MS * CATCH_UP_TICK_MS;
@@ -370,7 +370,8 @@ impl ShardHandle {
         self.clock.now_ms.load(Ordering::Acquire)
     }
 
-    /// Requests that the write loop run at this time. It runs at the next periodic tick at the latest.
+    /// Requests that the write loop run at this time. Regardless of the deadline, the loop also runs at the next
+    /// periodic tick.
     #[inline]
     pub(crate) fn set_deadline(&self, deadline_ms: Option<u64>) {
         self.clock.deadline_ms.store(deadline_ms.unwrap_or(u64::MAX), Ordering::Release);
@@ -404,7 +405,8 @@ impl ShardHandle {
         *self.published_status() = PublishedStatus { statuses, incoming_transfers };
     }
 
-    /// Notifies the shard that a sender has batches to fetch. Repeated calls before the fetch have no further effect.
+    /// Notifies the shard that a sender has batches of records ready for the shard to fetch. Repeated calls before the
+    /// fetch have no further effect.
     pub fn notify_batches_ready(&self, from: SenderId) {
         let mut inbox = self.inbox();
         if !inbox.ready_senders.contains(&from) {
@@ -415,8 +417,8 @@ impl ShardHandle {
         waiter.into_iter().for_each(Waker::wake);
     }
 
-    /// Returns the highest read floor among the writers. The highest is safe, because a newer writer never reads below
-    /// an older writer's read floor.
+    /// Returns the highest read floor among the connected writers. Using the highest is safe, because a newer writer
+    /// never reads below an older writer's read floor.
     pub(crate) fn read_floor(&self) -> Lsn {
         let cargo: Vec<Arc<dyn BatchSource>> =
             self.inbox().batch_sources.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();

@@ -1,7 +1,7 @@
 //! Describes a node's stored data in human-readable form. Nothing is written or repaired, and damage is reported.
 //!
-//! The storage must not be in use, because a running shard would recycle chunks and slots while they are being
-//! inspected.
+//! The storage must not be in use, because a running shard would reuse log chunks and page store space while they are
+//! being inspected.
 
 use std::fmt::Write;
 use std::rc::Rc;

@@ -22,7 +22,8 @@ const JOBS_PER_YIELD: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// One thread's handle to a node's page job queues. The default has no queues, and runs each job inline.
+/// One thread's handle to a node's queues of page jobs (CPU work such as decompression). The default handle has no
+/// queues, and runs each job inline.
 #[derive(Clone, Default)]
 pub struct PageJobPool {
     queues: Option<Arc<[Queue]>>,
@@ -41,7 +42,7 @@ struct Queue {
 }
 
 impl PageJobPool {
-    /// A handle without queues, which runs each job immediately on the caller's thread.
+    /// A handle without job queues, which runs each job immediately on the caller's thread.
     pub const INLINE: &'static Self = &Self { queues: None, thread_index: 0 };
 
     /// Creates a handle for each of `count` threads. Each thread must run [`crate::ShardHandle::serve_page_work`]

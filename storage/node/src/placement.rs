@@ -17,7 +17,8 @@ pub const MAX_SHARDS: usize = 64;
 pub struct Placement {
     /// The number of shards to which protection groups are assigned round-robin.
     shard_count: usize,
-    /// The exceptions: protection groups that were assigned when the shard count was different.
+    /// The shard of each protection group that is not where round-robin would put it, because it was assigned when the
+    /// shard count was different.
     exceptions: BTreeMap<PgId, usize>,
 }
 

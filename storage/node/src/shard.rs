@@ -69,18 +69,18 @@ pub struct ShardOptions {
     pub log_bytes: u64,
     /// The size of a log chunk; fixed when the shard is created.
     pub chunk_bytes: usize,
-    /// How many chunks may fill up before the oldest is coalesced into page images, while records are arriving. When
-    /// the shard has been idle for a while, all chunks but one are coalesced.
+    /// While records are arriving, how many log chunks may fill up before the oldest is coalesced into page images.
+    /// Once the shard has been idle for a while, all chunks but one are coalesced.
     pub coalesce_threshold_chunks: usize,
     /// How many page images are kept in memory.
     pub cached_pages: usize,
-    /// How many log blocks, of up to 16 KiB of records each, are cached after being read. Four times as many 4 KiB
-    /// index blocks are cached.
+    /// How many log blocks, each with up to 16 KiB of records, are cached after being read. The cache for the 4 KiB
+    /// index blocks has four times as many entries.
     pub cached_blocks: usize,
     /// The size of the cache of recently appended records.
     pub tail_cache_bytes: usize,
-    /// The memory that coalescing may use to read scattered log records in one pass. If `tail_cache_bytes` is larger,
-    /// that amount is used.
+    /// The memory, in bytes, that coalescing may use to prefetch records that are scattered over the log, in one pass.
+    /// If `tail_cache_bytes` is larger, that amount is used instead.
     pub prefetch_bytes: usize,
     /// How many nodes of the page store's index each storage node keeps in memory. An index node takes 3 KiB and covers
     /// 64 pages.
@@ -119,11 +119,11 @@ impl ShardOptions {
     }
 }
 
-/// The number of log chunks that writers' records may not use. They are kept free because a restart and its recovery
-/// have to write to the log before any space can be freed.
+/// The number of log chunks that are not available for the writers' records. They are kept free because a restarting
+/// node and the volume's recovery have to write to the log before any space can be freed.
 const RESERVED_CHUNKS: usize = 2;
 
-/// The sender and destination address for messages between nodes of the same shard.
+/// The placeholder address used as both sender and destination for messages between storage nodes of the same shard.
 const LOCAL_PEERS_ADDRESS: SenderId = SenderId::new(u64::MAX);
 
 /// One storage node of a shard.
@@ -192,7 +192,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Runs until the handle is closed, or until a failure occurs that the process must not survive.
+    /// Runs the shard until its handle is closed, or until a failure occurs after which the process must exit.
     ///
     /// # Errors
     /// When the log or a page store fails. What is durable can then be known only by rereading the disk.

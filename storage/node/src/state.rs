@@ -1,9 +1,8 @@
-//! A node's persistent state apart from records: its segments' control state and LSN positions, stored as items in log
-//! blocks.
+//! A node's persistent state apart from records: its segments' control state and LSNs, stored as items in log blocks.
 //!
 //! Every log chunk starts with all state that is not in the checkpoint, so startup needs to read only the newest chunk.
-//! An item that changes later in the chunk is rewritten in full. There is one truncation history per volume epoch, so
-//! it is stored once per node and chunk, and segments refer to it by its epoch.
+//! An item that changes while the chunk is being filled is written again in full. There is one truncation history per
+//! volume epoch, so each history is stored once per node and chunk, and segments refer to it by its epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ const CHECKPOINT_TAG: u8 = 4;
 const ITEM_HEADER_BYTES: usize = 5;
 /// The size of the fields that precede the control state in a segment item.
 const SEGMENT_HEADER_BYTES: usize = 56;
-/// The maximum size of one part of a node's state, unless a single item is longer.
+/// The maximum size of one of the parts into which a node's saved state is split, unless a single state item is longer.
 const MAX_STATE_PART_BYTES: usize = 16 * 1024;
 
 /// A segment's persistent state.
@@ -58,7 +57,7 @@ pub struct StateError(&'static str);
 /// decoding error can be caused by a lost or torn block.
 pub const MISSING_HISTORY_ERROR: StateError = StateError("a segment's history is missing");
 
-/// Appends a state item that holds a truncation history.
+/// Appends an item of a node's saved state that holds a truncation history.
 pub fn put_history_item(out: &mut Vec<u8>, history: &TruncationHistory) {
     let mut item = Vec::with_capacity(8 + history.ranges().len() * 24);
     item.extend_from_slice(&history.epoch().get().to_le_bytes());
@@ -128,10 +127,10 @@ pub fn encode_state<'a>(
 }
 
 impl NodeState {
-    /// Applies the items of one block to this state.
+    /// Applies the state items of one log block to this node state.
     ///
     /// # Errors
-    /// When they cannot be decoded.
+    /// When the items cannot be decoded.
     pub fn apply_items(&mut self, mut items: &[u8]) -> Result<(), StateError> {
         while !items.is_empty() {
             let (header, rest) =

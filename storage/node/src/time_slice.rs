@@ -11,17 +11,18 @@ use std::time::{Duration, Instant};
 
 use crate::signal::yield_now;
 
-/// The length of a time slice. The event loop checks for completed I/O after every second poll, so a flush is noticed
-/// within two slices.
+/// The length of a time slice. The event loop checks for completed I/O after every second poll of its task, so a
+/// finished flush is noticed within two slices.
 const SLICE_DURATION: Duration = Duration::from_micros(250);
-/// The length of a time slice in steps, used when steps are counted instead of time.
+/// The length of a time slice in steps of work, used when slices are measured by counting steps instead of by the
+/// clock.
 const STEPS_PER_SLICE: u32 = 64;
 /// The number of elements sorted or merged between two yield points.
 const ELEMENTS_PER_SORT_STEP: usize = 2048;
 
 thread_local! {
-    /// The state of the current slice. It is valid only within one poll, so a shard may move to another thread between
-    /// polls.
+    /// The remaining budget of the current time slice. It is valid only within one poll, so a shard may move to another
+    /// thread between polls.
     static REMAINING_BUDGET: Cell<SliceBudget> = const { Cell::new(SliceBudget::Unlimited) };
     static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
 }
@@ -40,13 +41,15 @@ pub enum SliceMeasure {
 enum SliceBudget {
     Unlimited,
     Steps(u32),
-    /// The slice has not started. The clock is first read at the first step, so that idle polls cost nothing.
+    /// The time slice has not started. The clock is not read until the task's first step, so that idle polls cost
+    /// nothing.
     NotStarted,
     Until(Instant),
 }
 
 impl SliceMeasure {
-    /// Polls a future for one slice. Also returns whether it yielded, which means that it has more work to do.
+    /// Polls a future for one time slice. Also returns whether the future yielded, which means that it has more work to
+    /// do.
     pub(crate) fn poll<F: Future>(
         self,
         future: Pin<&mut F>,
@@ -98,7 +101,8 @@ pub(crate) async fn sort_by_key<T: Copy, K: Ord>(items: &mut Vec<T>, key: impl F
     }
 }
 
-/// A stable radix sort that yields between steps. It makes a pass for each byte in which the numbers differ.
+/// A stable radix sort that yields between steps. It makes one pass for each byte position in which the sort keys
+/// differ.
 pub(crate) async fn radix_sort<T: Copy>(items: &mut Vec<(u64, T)>) {
     let (mut differing, mut moved) = (0, Vec::with_capacity(items.len()));
     for some in items.chunks(ELEMENTS_PER_SORT_STEP) {

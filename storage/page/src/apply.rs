@@ -19,7 +19,7 @@ use crate::record::RecordRef;
 /// The outcome of [`apply`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyOutcome {
-    /// The record was applied, and the page is now at its LSN.
+    /// The record was applied, and the page's LSN is now the record's.
     Applied,
     /// The page was already at or above the record's LSN, and is unchanged.
     AlreadyApplied,
@@ -514,10 +514,11 @@ impl SpaceInfo {
         Ok(())
     }
 
-    /// Moves the items, updates their slots, and returns the offset at which the items now begin. Returns `None` for a
-    /// damaged page, which may be left partly changed.
+    /// Packs the page's items together, updates their slots, and returns the offset at which the items now begin.
+    /// Returns `None` for a damaged page, which may be left partly changed.
     ///
-    /// Most items are still contiguous from the last compaction. Each such run is checked and moved as a whole.
+    /// Most items are still contiguous from the last compaction. Each contiguous run of items is checked and moved as a
+    /// whole.
     fn pack_items(&self, before: &[u8; PAGE_BYTES], page: &mut [u8; PAGE_BYTES]) -> Option<usize> {
         let Self { free_start, free_end, special_start, garbage_bytes, .. } = *self;
         let (front, items) = page.split_at_mut(free_start);

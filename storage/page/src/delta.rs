@@ -12,8 +12,8 @@ use crate::varint::{Reader, put_varint};
 /// than the reference takes.
 const MIN_MATCH_BYTES: usize = 8;
 
-/// Appends a delta that turns `source` into `item`. It only finds matches at the same offset from the start or from the
-/// end.
+/// Appends a delta that turns `source` into `item`. It only finds matching bytes that have the same offset in both,
+/// counted from the start or from the end.
 pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
     let (mut literal_start, mut at) = (0, 0);
     while let Some(wanted) = item[at..].first_chunk::<MIN_MATCH_BYTES>() {

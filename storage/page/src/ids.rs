@@ -88,7 +88,8 @@ impl Lsn {
 }
 
 number! {
-    /// A page's number in the volume. It is below 2^48, so that it fits in one word together with a tag.
+    /// A page's number in the volume. It is below 2^48, so that it fits in a 64-bit word with 16 bits to spare for a
+    /// tag.
     PageId(u64)
 }
 

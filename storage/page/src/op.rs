@@ -29,8 +29,8 @@ pub enum Op<'a> {
     },
     /// Adds an item.
     InsertItem {
-        /// The slot for the new item. With `shifts_slots`, it is at most the slot count. Otherwise it is an unused slot
-        /// or the slot count.
+        /// The slot for the new item. With `shifts_slots`, it must be at most the slot count. Otherwise it must be an
+        /// unused slot, or equal the slot count to add a slot at the end.
         slot: u16,
         /// The item, which may be empty.
         bytes: &'a [u8],
@@ -48,7 +48,7 @@ pub enum Op<'a> {
     DeleteItem {
         /// The item's slot, which must be in use.
         slot: u16,
-        /// Whether the higher slots move down by one. Otherwise `slot` remains as an unused slot.
+        /// Whether the higher slots move down by one. Otherwise `slot` stays in place and becomes unused.
         shifts_slots: bool,
     },
     /// Overwrites some bytes of an item or of the special area; lengths do not change.

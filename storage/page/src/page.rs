@@ -228,7 +228,8 @@ impl Page {
         self.is_initialised() && len.saturating_add(SLOT_BYTES) <= self.reclaimable_free_bytes()
     }
 
-    /// The lowest unused slot below the slot count, if any. Returns at once if there is none.
+    /// The lowest unused slot below the slot count, if any. If the page has no unused slots, this returns without
+    /// scanning.
     pub fn first_unused_slot(&self) -> Option<u16> {
         if self.unused_slot_count() == 0 {
             return None;

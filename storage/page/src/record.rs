@@ -18,9 +18,10 @@ use crate::varint::{DecodeError, MAX_VARINT_BYTES, Reader, put_varint, varint_le
 
 /// The maximum size of an encoded record, including the length field.
 pub const MAX_RECORD_BYTES: usize = 64 * 1024;
-/// The maximum size of an encoded header: three bytes of length, the flags, and six numbers.
+/// The maximum size of an encoded record header: three bytes of length, the flags, and six varints (the LSN, page,
+/// protection group and three previous LSNs).
 pub const MAX_RECORD_HEADER_BYTES: usize = 3 + 1 + MAX_VARINT_BYTES + 7 + 5 + 3 * MAX_VARINT_BYTES;
-/// The maximum size of a record's encoded operations that fits with any header.
+/// The maximum size of a record's encoded operations, such that the record stays within its size limit with any header.
 pub const MAX_OPS_BYTES: usize = MAX_RECORD_BYTES - MAX_RECORD_HEADER_BYTES;
 /// The maximum number of pages that one mini-transaction changes. Larger work is split into several.
 pub const MAX_MTR_PAGES: usize = 64;

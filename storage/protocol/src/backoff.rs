@@ -1,11 +1,11 @@
-//! Retry timing for requests with large responses (README, rule 30). Every retry gets a response too, so on a slow link a fixed
-//! interval would fill the link with duplicates.
+//! Retry timing for requests with large responses (README, rule 30). Every retry causes another response, so on a slow
+//! link a fixed retry interval would fill the link with duplicates.
 
 /// The maximum retry interval.
 const MAX_INTERVAL_TICKS: u32 = 64;
 
 /// The retry timer for a series of requests, of which one is outstanding at a time. The retry interval grows with each
-/// retry. For the next request it starts at twice the previous request's response time.
+/// retry. Each new request starts with an interval of twice the previous request's response time.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     interval_ticks: u32,

@@ -13,7 +13,8 @@ use crate::bytes::SharedBytes;
 /// The maximum encoded size of a batch that is accepted from a peer.
 pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 
-/// The initial capacity of a summary's CPL list, enough for the mini-transactions of a short transaction.
+/// The initial capacity of a batch summary's list of CPLs (LSNs that end a mini-transaction), enough for a short
+/// transaction.
 const INITIAL_CPL_CAPACITY: usize = 16;
 /// The extra capacity of a batch buffer, so that a batch can be this much longer than the previous one without a
 /// reallocation.
@@ -23,8 +24,8 @@ const SPARE_BYTES: usize = 256;
 /// volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LsnRun {
-    /// The record that precedes the first one in the volume. It is not always the next lower LSN, because of truncated
-    /// ranges.
+    /// The LSN of the record that precedes this run's first record in the volume. It is not always the next lower LSN,
+    /// because of truncated ranges.
     pub prev_volume_lsn: Lsn,
     /// The LSN of the first record.
     pub first: Lsn,
@@ -121,7 +122,7 @@ impl BatchSummary {
         self.pg
     }
 
-    /// The record that precedes the batch's first record in the protection group.
+    /// The LSN of the record that precedes the batch's first record in the protection group.
     pub fn prev_pg_lsn(&self) -> Lsn {
         self.prev_pg_lsn
     }

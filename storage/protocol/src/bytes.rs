@@ -1,5 +1,5 @@
-//! A byte buffer that is shared between the six sends of a batch, and between a received frame and the values decoded
-//! from it.
+//! A shared byte buffer. A batch shares one among its six sends, and a received frame shares one with the values
+//! decoded from it.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -56,7 +56,7 @@ pub trait LocalSegments {
 pub enum CatchUpEvent {
     /// The driver has flushed what it received, or [`CatchUp::next_deadline`] has passed.
     Tick,
-    /// A segment of the group has received a message, or cannot continue without its peers.
+    /// A segment of the group has received a message, or is stalled and needs data from its peers.
     GroupChanged(PgId),
     /// A segment has received records from a peer or a recovery.
     RecordsReceived,
@@ -65,7 +65,7 @@ pub enum CatchUpEvent {
     /// The node's background worker has finished a pass over the shard. Some of the shard's segments may now be ahead
     /// of others.
     BackgroundPassFinished,
-    /// The pages of the segment's oldest `StageImages` request have been written to the staging area.
+    /// The pages of the segment's oldest outstanding `StageImages` request have been written to the staging area.
     PagesStaged(Address),
     /// The segment's received pages have been committed durably, as requested by `CommitImages`.
     PagesCommitted(Address, ControlToken),
@@ -110,26 +110,27 @@ pub enum CatchUpAction {
     /// Try to drop old records from this group's tail segment (a segment that stores only records). The segment cannot
     /// continue until they are dropped, but dropping them may not be allowed yet.
     TryTrimmingTail(PgId),
-    /// The gossip round with this number has begun. The driver sends its other periodic requests to peers along with
-    /// it.
+    /// The gossip round with this number has begun. The driver uses the occasion to send its other periodic requests to
+    /// peers.
     GossipRound(u64),
-    /// Wake the background worker. It may have new work, because a transfer has released old page versions, a gap has
-    /// shrunk, or staged pages are no longer needed.
+    /// Wake the background worker. It may have new work, because a page transfer has released old page versions, a gap
+    /// in a segment's records has shrunk, or staged pages are no longer needed.
     WakeBackgroundWorker,
 }
 
 /// The state machine that brings a shard's lagging segments up to date, by gossip and page transfers.
 #[derive(Debug)]
 pub struct CatchUp {
-    /// The gossip state, or `None` in a shard without a network.
+    /// The state for exchanging records with peers (gossip), or `None` in a shard without a network.
     gossip: Option<Gossip>,
     /// Whether several nodes share the shard.
     has_local_peers: bool,
     /// The groups whose segments in this shard may have different records.
     unsynced_groups: BTreeSet<PgId>,
-    /// When the segments of the unsynced groups are next compared with each other.
+    /// When this shard next compares the segments of those groups whose segments may have different records.
     next_comparison_ms: Option<u64>,
-    /// The groups in which a segment may be receiving pages, each with the time of its next retry.
+    /// The groups in which a segment may be receiving pages, each with the time at which its page requests are next
+    /// retried.
     retry_at_ms: BTreeMap<PgId, u64>,
     donor: Donor,
     /// Whether records have arrived since the last `Tick`.
@@ -284,8 +285,8 @@ impl CatchUp {
         });
     }
 
-    /// Compares each group's segments within this shard, and makes those that are behind request records from the most
-    /// advanced one.
+    /// Within this shard, compares the SCLs of each group's segments, and makes the lagging segments request records
+    /// from the most advanced one.
     fn sync_local_peers(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
         self.unsynced_groups.retain(|pg| {
             let mut best: Option<(Lsn, Address)> = None;
@@ -344,8 +345,8 @@ fn request_pages(
     }
 }
 
-/// Invites the other full segments to join a page transfer as donors. Segments in the same shard are skipped, because
-/// they read from the same disk.
+/// Invites the other full segments to join a page transfer as donors, each supplying some of the pages. Segments in the
+/// same shard are skipped, because they read from the same disk.
 fn invite_donors(core: &mut SegmentCore, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
     for invitation in core.image_invitations() {
         if let Some(Route::Remote(origin)) = route_to_peer(core, invitation.to, local) {

@@ -1,5 +1,6 @@
 //! Encoding of the integers, lists and shared structures in messages and control files: little endian, fixed width,
-//! with lengths before contents. Decoding never panics, and never allocates more than the input could fill.
+//! with lengths before contents. Decoding never panics, and never allocates space for more elements than the input
+//! could contain.
 
 use alloc::vec::Vec;
 use redoubt_page::{DecodeError as RecordDecodeError, Lsn, MembershipEpoch, PgId, VolumeEpoch};

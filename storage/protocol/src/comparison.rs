@@ -26,8 +26,8 @@ pub struct UnappliedRecord {
     pub prev_page_lsn: Lsn,
 }
 
-/// A page to which records are being applied. After a record fails to apply, only one that replaces the whole page has
-/// any effect.
+/// A page to which records are being applied. Once a record has failed to apply, later records have no effect unless
+/// they replace the whole page.
 #[derive(Debug)]
 pub struct PageReplay {
     /// The page after the last record that was applied.
@@ -83,15 +83,16 @@ impl PageCopy {
 /// How the copies of a page differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyDifference {
-    /// Some copies are older than others, but there is no evidence that the writer has based a change on an outdated
-    /// copy.
+    /// Some copies of the page are older than others, but there is no evidence that the writer has based a change on an
+    /// outdated copy.
     Outdated,
-    /// The writer has based a change on an outdated copy, so each copy has changes that another lacks.
+    /// The writer has based a change on an outdated copy of the page, so each copy has changes that another copy lacks.
     Diverged,
 }
 
 impl CopyDifference {
-    /// Classifies how the copies differ. Returns `None` if they are equal and none lacks a record.
+    /// Classifies how the copies of a page differ. Returns `None` if they are equal and no copy has a record that
+    /// failed to apply.
     pub fn classify<'a>(copies: impl Iterator<Item = &'a PageCopy> + Clone) -> Option<Self> {
         let first = copies.clone().next()?;
         let has_twin = |copy: &PageCopy| {
@@ -113,7 +114,7 @@ impl CopyDifference {
 /// A segment's report on its copies of a range of pages. It is sent in a [`crate::RangeReply`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyReport {
-    /// The first page above the range that the segment has in its page store for this group.
+    /// The first page above the compared range that the segment's page store contains for this protection group.
     pub next_stored_page: Option<PageId>,
     /// One entry per requested page, which is `None` if the page fails its checksum.
     pub copies: Vec<Option<PageCopy>>,
@@ -185,8 +186,8 @@ mod tests {
 
     const PAGE: PageId = PageId::new(7);
 
-    /// Replays records on a copy at `lsn`. Each record is given as its LSN, the page version that it applies to, and
-    /// its operation.
+    /// Replays records on a page copy that is at `lsn`. Each record is given as its LSN, the page version that it
+    /// applies to, and its operation.
     fn replayed_copy(lsn: u64, records: &[(u64, u64, Op<'_>)]) -> PageCopy {
         let image = if lsn == 0 { Page::never_written(PAGE) } else { Page::blank(PAGE, Lsn::new(lsn)) };
         let mut replay = PageReplay::new(image);

@@ -47,18 +47,19 @@ pub struct Candidate {
     pub run_id: u64,
     /// The number in the instance's name.
     pub instance_number: u16,
-    /// The LSN up to which the instance has applied the writer's log, or zero before it has attached.
+    /// The LSN up to which the instance has applied the writer's log, or zero before it has attached to the writer as a
+    /// reader.
     pub applied_lsn: u64,
 }
 
 /// The state that a router sends to the other routers, at every heartbeat interval and whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announcement {
-    /// The newest choice of a writer that the router knows to be in the metadata store.
+    /// The newest writer election result that this router knows to be in the metadata store.
     pub appointment: Appointment,
     /// Whether the appointed writer runs on this router's machine and has a valid lease.
     pub has_writer: bool,
-    /// The highest volume epoch whose writer is known to have stopped serving clients, as have all earlier writers.
+    /// The highest volume epoch such that its writer and all earlier writers are known to have stopped serving clients.
     pub fenced_epoch: u64,
     /// The best candidate for writer among the instances on the router's machine.
     pub candidate: Option<Candidate>,
@@ -74,12 +75,13 @@ pub enum ElectionRequest {
     Write(Option<u64>, ElectionRecord),
 }
 
-/// A role change for one of the instances on the router's machine, identified by its run ID.
+/// A role change for one of the instances on the router's machine. The instance is identified by its run ID, a number
+/// that it chooses anew at each start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleChange {
     /// Become the writer and open the volume.
     BecomeWriter(u64),
-    /// Restart, because another instance is now the writer.
+    /// The instance must restart, because another instance is now the writer.
     StepDown(u64),
 }
 
@@ -125,7 +127,7 @@ pub struct Election {
     successor_run_id: Option<u64>,
     fenced_epoch: u64,
     stored_record: StoredElection,
-    /// Whether the cached election record is recent enough to base a write on.
+    /// Whether the cached election record is recent enough that a write to the metadata store may be based on it.
     is_stored_record_current: bool,
     outstanding_request: Option<ElectionRequest>,
     next_read_ms: u64,
@@ -195,8 +197,8 @@ impl Election {
         }
     }
 
-    /// Makes this instance the preferred successor of the writer on this machine. It must still be eligible when the
-    /// successor is chosen.
+    /// Makes this instance the preferred candidate on this machine to succeed the writer. The instance must still be
+    /// eligible when the successor is chosen.
     pub fn prefer_successor(&mut self, run: u64) {
         self.successor_run_id = Some(run);
     }
@@ -287,7 +289,7 @@ impl Election {
         self.next_read_ms = now_ms + heartbeat_interval_ms(self.lease_ms) / 2;
     }
 
-    /// Returns the role changes that the current appointment requires of this machine's instances.
+    /// Returns the role changes that this machine's instances must make to match the current choice of a writer.
     pub fn poll_role_changes(&mut self, now_ms: u64) -> Vec<RoleChange> {
         let (mut changes, mut may_lead, lease_ms) = (Vec::new(), true, self.granted_lease_ms());
         for (run, instance) in &mut self.instances {

@@ -28,8 +28,8 @@ impl VolumeGeometry {
         self.segment_pages
     }
 
-    /// The protection group that contains a page. Pages beyond the highest possible group number map to that group,
-    /// which can only happen with very small segments, and no volume grows that far.
+    /// The protection group that contains a page. A page that would lie beyond the highest possible group number maps
+    /// to the highest group. That can only happen with very small segments, and no volume grows that far.
     pub fn pg_of(&self, page: PageId) -> PgId {
         let pg = page.get() / self.segment_pages;
         PgId::new(u32::try_from(pg).unwrap_or(u32::MAX))
@@ -87,7 +87,7 @@ pub struct Member {
     /// The zone of the segment's node.
     pub zone: Zone,
     /// The group's durable LSN (PGCL) when the segment joined, or zero for an original member. The segment counts in no
-    /// read, seal or recovery quorum until its SCL has reached this.
+    /// quorum for reads or for recovery until its SCL has reached this LSN.
     pub join_lsn: Lsn,
 }
 
@@ -225,8 +225,8 @@ impl Membership {
         &self.members
     }
 
-    /// The quorums of each set of segments that a change in progress could end with. There is only one if no change is
-    /// in progress.
+    /// The write and read quorums for each set of segments that a membership change in progress could end with. There
+    /// is only one such set if no change is in progress.
     pub fn quorum_alternatives(&self) -> &[QuorumPair] {
         &self.quorum_alternatives
     }

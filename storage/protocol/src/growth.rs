@@ -1,9 +1,9 @@
 //! Adds a protection group: reserve segment IDs, create the segments, activate them, have group 0 confirm the writer's
 //! epoch, store the membership, and increment the group count.
 //!
-//! After the confirmation, every later recovery finds the group, whatever the metadata store contains (README, rule 26). After
-//! a write with an unknown outcome, the state machine reads the store again. Such a write may also take effect later,
-//! so the driver keeps the state machine until it has finished.
+//! After group 0's confirmation, every later recovery finds the new group, whatever the metadata store contains
+//! (README, rule 26). After a write with an unknown outcome, the state machine reads the store again. Such a write may
+//! also take effect later, so the driver keeps the state machine until it has finished.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -55,7 +55,7 @@ impl VolumeCounters {
             || self.group_count < known.group_count
     }
 
-    /// The counters that a recovering writer stores to acquire its epoch.
+    /// The counters that a recovering writer writes to the metadata store to acquire its volume epoch.
     pub fn for_next_writer(self) -> Self {
         let volume_epoch = self.volume_epoch.next();
         let next_segment_id =
@@ -82,11 +82,11 @@ impl VolumeCounters {
 pub enum AddGroupStep {
     /// Read the volume record, then call [`AddGroupCore::on_volume_read`].
     ReadVolume,
-    /// Read the group's key, then call [`AddGroupCore::on_group_read`].
+    /// Read the group's key in the metadata store, then call [`AddGroupCore::on_group_read`].
     ReadGroup,
     /// Write the volume record, then call [`AddGroupCore::on_write_result`].
     WriteVolume(VolumeCounters),
-    /// Write the group's key, then call [`AddGroupCore::on_write_result`].
+    /// Write this membership to the group's key in the metadata store, then call [`AddGroupCore::on_write_result`].
     WriteGroup(Arc<Membership>),
     /// Send these messages.
     Send(Vec<(NodeId, Message)>),
@@ -105,7 +105,7 @@ pub enum AddGroupError {
     Fenced(VolumeEpoch),
     /// Another process has already added a group with this number.
     Conflict,
-    /// Too few nodes responded. The caller may try again with a new state machine.
+    /// Too few nodes responded. The caller may try again with a new [`AddGroupCore`].
     TooFewNodes,
     /// The nodes do not form a valid membership.
     InvalidMembership(QuorumError),
@@ -143,8 +143,8 @@ pub struct AddGroupCore {
 }
 
 impl AddGroupCore {
-    /// Creates a state machine that adds a group on `nodes` to the writer's layout. `request` must not have been used
-    /// by another state machine.
+    /// Creates a state machine that adds a protection group on `nodes` to the writer's volume. The request ID `request`
+    /// must not have been used by another state machine.
     pub fn new(
         layout: &VolumeLayout,
         history: Arc<TruncationHistory>,
@@ -177,8 +177,8 @@ impl AddGroupCore {
         }
     }
 
-    /// Synchronizes with the running writer. In an open volume, call this before each step, because group 0 may change
-    /// and `MembershipCore` also allocates segment IDs.
+    /// Synchronizes this state machine with the running writer. In an open volume, call this before each step, because
+    /// group 0's membership may change and `MembershipCore` also allocates segment IDs.
     pub fn sync_with_writer(&mut self, writer: &WriterCore, members: &mut MembershipCore) {
         self.first_group = writer.membership(PgId::new(0)).cloned();
         // The store may have been rolled back, and given the same IDs to both state machines, while its response was in
@@ -197,8 +197,8 @@ impl AddGroupCore {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// The minimum counters that the metadata store must have, including the segment IDs that this state machine has
-    /// reserved.
+    /// The lowest values that the volume's counters in the metadata store may have. They account for the segment IDs
+    /// that this state machine has reserved.
     pub fn known_counters(&self) -> VolumeCounters {
         self.known_counters
     }

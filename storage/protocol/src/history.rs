@@ -45,7 +45,7 @@ pub enum HistoryError {
     /// A new range starts from an LSN that is itself truncated.
     #[error("a truncated LSN range starts inside an earlier one")]
     StartsInTruncatedRange,
-    /// A new range ends below an old one, or its epoch is not above the history's.
+    /// A new truncated range ends below an existing one, or its epoch is not above the history's epoch.
     #[error("a truncated LSN range does not extend the history")]
     NotAnExtension,
     /// There are more than `MAX_TRUNCATED_RANGES` ranges.
@@ -88,7 +88,7 @@ impl TruncationHistory {
         Ok(TruncationHistory { epoch, ranges })
     }
 
-    /// The volume epoch under which this list was written.
+    /// The volume epoch under which this truncation history was written.
     pub fn epoch(&self) -> VolumeEpoch {
         self.epoch
     }

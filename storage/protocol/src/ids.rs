@@ -41,8 +41,8 @@ number!(
     NodeId, u16, "node "
 );
 number!(
-    /// Identifies one copy of one protection group. An ID is never reused. A node that lost its disk gets new segments,
-    /// because a segment that forgot which epochs it had promised to reject could cause data loss.
+    /// Identifies a segment: one copy of one protection group. An ID is never reused. A node that lost its disk gets
+    /// new segments, because a segment that forgot which epochs it had promised to reject could cause data loss.
     SegmentId, u64, "segment "
 );
 number!(
@@ -59,8 +59,8 @@ number!(
     SenderId, u64, "sender "
 );
 number!(
-    /// Identifies one request to persist records. A segment's tokens are consecutive, and completing one completes all
-    /// lower ones.
+    /// Identifies one request to persist records. A segment's tokens are consecutive, and completing a request also
+    /// completes all requests with lower tokens.
     PersistToken, u64, "persist "
 );
 number!(

@@ -25,37 +25,40 @@ pub enum InjectedBug {
     RecoveryUsesLowestScl,
     /// Recovery adds its truncated range to the union of all truncation histories that it saw.
     HistoryMerged,
-    /// Recovery writes only its own truncated range, and drops the earlier ones.
+    /// Recovery writes a truncation history with only its own truncated range, and drops the ranges of earlier
+    /// recoveries.
     HistoryDropped,
     /// A segment accepts records from peers of any epoch, including truncated records.
     StaleGossipAccepted,
     /// Recovery and the writer count a joining segment in quorums before it has caught up.
     JoiningSegmentCountsEarly,
-    /// While a membership change is being published, the writer lets PGCL advance past the new segment's join LSN with
-    /// only the old write quorum.
+    /// While a membership change is being written to the metadata store, the writer needs only the old write quorum to
+    /// advance PGCL past the new segment's join LSN (the LSN that it must catch up to).
     PgclPassesJoinLsn,
     /// A segment commits a page transfer after its first message.
     TransferCommittedEarly,
     /// When adding a group, the writer loses the response to its own metadata write. It then mistakes the stored value
     /// for another process's.
     LostResponseTreatedAsFailure,
-    /// When adding a group, the writer does not check the volume epoch in the metadata store.
+    /// When adding a group, the writer does not check whether the metadata store has a newer volume epoch.
     DeposedWriterAddsGroup,
     /// When adding a group, the writer allocates segment IDs from a metadata store that was rolled back.
     AddGroupTrustsStaleStore,
-    /// The writer adds a group regardless of how few of its segments exist.
+    /// The writer adds a protection group even if too few of its segments were created to form a write quorum.
     GroupCountedWithoutQuorum,
     /// The layout survey before a recovery ignores groups beyond the metadata store's group count.
     SurveyStopsAtStoredCount,
-    /// The layout survey before a recovery ignores the epochs that segments have promised.
+    /// The layout survey before a recovery keeps the metadata store's volume epoch, and ignores newer epochs that the
+    /// segments report.
     SurveyKeepsStoredEpoch,
-    /// The layout survey before a recovery ends although the unresponsive nodes could contain a write quorum.
+    /// The layout survey before a recovery ends too early, while the unresponsive nodes could still form a write
+    /// quorum.
     SurveyEndsEarly,
-    /// Recovery starts from the truncation history of an empty last group, although a later writer has opened the
-    /// volume without that group.
+    /// Recovery starts from the truncation history of an empty last protection group, although that group was
+    /// abandoned: a later writer has opened the volume without it.
     AbandonedHistoryTrusted,
-    /// The layout survey keeps a group's membership from an abandoned attempt to add it, although a later attempt
-    /// succeeded.
+    /// The layout survey keeps the membership from an abandoned attempt to add a group, although a later attempt to add
+    /// that group succeeded.
     AbandonedGroupKept,
     /// A recovery does not survey the nodes for further groups again after it has sealed the segments.
     NoSurveyAfterSealing,
@@ -66,24 +69,26 @@ pub enum InjectedBug {
     AddGroupCountsSpareNodes,
     /// A membership change reuses segment IDs that are reserved for earlier epochs or for a group being added.
     RepairReusesSegmentIds,
-    /// A recovery counts promises that were made to another recovery with the same epoch.
+    /// A recovery counts segments as sealed for itself although another recovery with the same epoch has sealed them.
     RecoveriesShareEpoch,
-    /// A recovery serves reads of records that only part of its read quorum has.
+    /// A recovery allows reads of records that only some segments of its read quorum have.
     ReadBeforeRecordsCopied,
-    /// A segment that lacks the new truncation history serves pages with records that the history truncates.
+    /// A segment that does not have a recovery's new truncation history yet serves pages that include records which
+    /// that history truncates.
     EarlyReadSeesTruncatedRecords,
-    /// A segment commits a page transfer when only one donor's range is complete.
+    /// A segment commits a page transfer from several peers as soon as one peer's page range is complete.
     TransferCommittedAfterOneRange,
     /// Vacuum advances past the snapshots of an evicted reader before the barrier record that stops that reader is
     /// logged.
     VacuumBeforeBarrier,
-    /// A new writer logs no barrier record to stop the readers that it does not know of.
+    /// A new writer does not log the barrier record that stops the reader instances which it does not know of.
     NoBarrierAtStart,
-    /// The truncated range ends at the highest LSN seen rather than the highest that could exist.
+    /// The truncated range ends at the highest LSN that the recovery has seen, rather than the highest that an earlier
+    /// writer could have allocated.
     TruncateOnlySeenLsns,
     /// A segment serves a page although its SCL is below what the read point needs.
     LaggingSegmentServesReads,
-    /// The writer uses the newest VCL as the VDL, which splits mini-transactions.
+    /// The writer uses the newest VCL as the VDL, so the VDL can fall inside a mini-transaction.
     VdlIgnoresCpl,
     /// The writer sends nothing to the slower segments as long as the fastest write quorum is connected.
     TrailingSegmentsSkipped,
@@ -91,28 +96,30 @@ pub enum InjectedBug {
     FirstAckCoversAllBatches,
     /// A node that was once slow never gets page reads again.
     SlowNodeNeverProbed,
-    /// Page reads go to a node regardless of how many it has outstanding.
+    /// Page reads go to a node regardless of how many reads it already has outstanding.
     ReadQueueIgnored,
     /// Every new VDL and read floor is sent even to idle groups.
     IdleGroupsNotified,
-    /// The writer treats a group as idle once it has sent the VDL and read floor, whether or not they arrived.
+    /// The writer treats a group as idle once it has sent the VDL and read floor to the segments, without waiting for
+    /// them to confirm.
     QuiescentBeforeConfirmation,
     /// A tail segment drops records that only one full segment has.
     TrimAfterOneFullSegment,
-    /// A node frees a discarded page while its old version may still be read, or the discard record may still be
-    /// truncated.
+    /// A node frees a discarded page while the page's old version may still be read, or while a recovery may still
+    /// truncate the discard record.
     PageDiscardedEarly,
     /// A node applies a page discard whose record a recovery has truncated.
     TruncatedDiscardStored,
-    /// A segment fetches only the pages that changed above its SCL, although its images lack older records.
+    /// A segment fetches only the pages that changed above its SCL, although some records below SCL were never applied
+    /// to its page images.
     TransferOmitsUncoalescedPages,
-    /// A shard without a network never repeats a request for pages.
+    /// A shard that runs without a network (embedded) never repeats a request for pages.
     EmbeddedRequestNotRepeated,
-    /// A shard without a network does not restart a page transfer between its segments after it has timed out.
+    /// A shard that runs without a network (embedded) does not restart a timed-out page transfer between its segments.
     EmbeddedTransferNotRestarted,
-    /// A tail segment continues to use its page images after it has dropped records that they lack.
+    /// A tail segment keeps using its page images after it has dropped records that were never applied to those images.
     ImagesUsedAfterTrimming,
-    /// The new segments of a repair count in read quorums before they have any data.
+    /// The segments that a repair creates count in read quorums before they have any data.
     RepairedSegmentsVoteEarly,
     /// A repair abandons segments although no read quorum is left.
     RepairWithoutReadQuorum,
@@ -120,25 +127,29 @@ pub enum InjectedBug {
     UnresponsiveTreatedAsLost,
     /// A recovery keeps the metadata store's membership although segments report a newer one.
     StaleMembershipTrusted,
-    /// A membership is installed although the request to publish it has timed out.
+    /// A membership is installed although the request to write it to the metadata store has timed out.
     TimeoutTreatedAsPublished,
-    /// A writer publishes and installs memberships after another has acquired a newer epoch.
+    /// A writer writes memberships to the metadata store and installs them, although another writer has acquired a
+    /// newer epoch.
     DeposedWriterPublishes,
     /// A copy of a data directory takes over the archive folder (location in the object store) of the original.
     ArchiveTakenByCopy,
-    /// A writer lists an archive folder only before it locks out the previous owner, and not again afterwards.
+    /// A writer that takes over an archive folder lists its objects only before it locks out the previous owner, and
+    /// not again afterwards.
     ArchiveListedBeforeSeal,
-    /// The owner of an archive folder counts objects as archived although another writer has begun to take the folder
-    /// over.
+    /// The owner of an archive folder counts uploaded objects as archived although another writer has begun to take
+    /// over the folder.
     ArchiveSealIgnored,
-    /// The new owner of an archive folder does not invalidate the objects that earlier owners upload late.
+    /// The new owner of an archive folder does not invalidate the objects that earlier owners upload after losing the
+    /// folder.
     ArchiveFenceOmitted,
     /// A writer appends to an archived log that an unknown writer produced. Its only evidence that the log is its own
     /// is that the log's last LSN also exists in the volume.
     ArchiveLsnTrusted,
     /// A writer starts a new archive folder without recording that in the old one.
     ArchiveSwitchNotRecorded,
-    /// The owner of an archive folder does not notice that the object store has lost its last objects.
+    /// The owner of an archive folder does not notice that the object store has lost the most recently uploaded
+    /// objects.
     ArchiveRollbackIgnored,
     /// A reader exposes its pages between the records of a mini-transaction.
     PartialMtrVisible,
@@ -148,15 +159,17 @@ pub enum InjectedBug {
     RecordsDroppedDuringFetch,
     /// The writer does not retain the page versions and snapshots that its readers still need.
     ReaderHorizonsIgnored,
-    /// A router obeys an older election result after the metadata store was rolled back.
+    /// A router obeys an outdated writer election result after the metadata store was rolled back.
     OldAppointmentObeyed,
-    /// A router treats a failed write of an election result as a success.
+    /// A router treats a failed write of a writer election result to the metadata store as a success.
     FailedAppointmentAdopted,
-    /// A router that cannot reach the writer's router deposes the writer at once.
+    /// A router that cannot reach the writer's router removes the writer from its role at once.
     DeposedWithoutChallenge,
-    /// A new writer does not wait for the read lease of a previous writer that is not known to have stopped.
+    /// A new writer does not wait for the previous writer's read lease to expire, although that writer is not known to
+    /// have stopped.
     ReadLeaseNotAwaited,
-    /// Responses from segments that a newer writer has sealed still renew the old writer's read lease.
+    /// The old writer's read lease is still renewed by responses from segments that a newer writer has sealed (made to
+    /// reject older epochs).
     LeaseConfirmedUnderAnyEpoch,
     /// Responses to earlier requests renew the writer's read lease.
     LeaseConfirmedByOldResponses,

@@ -1,10 +1,10 @@
 //! The leases under which a writer serves clients. Epochs fence a deposed writer's records, and these leases fence its
 //! reads.
 //!
-//! The *writer's lease* is granted by the router on its own machine (`election.rs`). If there are other machines, whose
-//! routers may not reach that one, the writer also needs the *read lease*, which the storage nodes grant. The holder
-//! counts each lease from the time of its request, on its own clock, so it stops serving before a successor that waits
-//! for the lease proceeds.
+//! The *writer's lease* is granted by the router on the writer's own machine (`election.rs`). If there are other
+//! machines, their routers may be unable to reach that router, so the writer also needs the *read lease*, which the
+//! storage nodes grant. The writer counts each lease from the time of its request, on its own clock. It therefore stops
+//! serving before a successor has finished waiting for the lease to expire.
 
 use alloc::collections::BTreeMap;
 use redoubt_page::VolumeEpoch;
@@ -13,7 +13,7 @@ use crate::geometry::Membership;
 use crate::ids::SegmentId;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
-/// The part of a lease during which its holder serves clients. The remainder allows for clock drift.
+/// The part of a lease during which the writer that holds it serves clients. The remainder is a margin for clock drift.
 pub const fn usable_lease_ms(lease_ms: u64) -> u64 {
     lease_ms - lease_ms / 16
 }
@@ -28,11 +28,12 @@ pub fn heartbeat_interval_ms(lease_ms: u64) -> u64 {
 pub struct LeaseRenewal {
     /// When the heartbeat was sent.
     pub heartbeat_sent_ms: u64,
-    /// The highest volume epoch whose writer is known to have stopped serving clients, as have all earlier writers.
+    /// The highest volume epoch such that its writer and all earlier writers are known to have stopped serving clients.
     pub fenced_epoch: u64,
 }
 
-/// A new writer's state between opening the volume and writing its first record.
+/// A new writer's state between opening the volume and writing its first record, while it waits for earlier writers to
+/// stop serving.
 #[derive(Clone, Copy, Debug)]
 pub struct Takeover {
     epoch: VolumeEpoch,
@@ -42,7 +43,8 @@ pub struct Takeover {
 }
 
 impl Takeover {
-    /// Starts a takeover right after the volume was opened. `read_lease_ms` is zero in a single-machine cluster.
+    /// Starts this writer's takeover from earlier writers, right after the volume was opened. `read_lease_ms` is zero
+    /// in a single-machine cluster.
     pub fn new(epoch: VolumeEpoch, now_ms: u64, read_lease_ms: u64) -> Self {
         Self { epoch, opened_ms: now_ms, read_lease_ms, bugs: BugInjection::default() }
     }
@@ -82,8 +84,8 @@ impl ReadLease {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Records that a segment of the first group reported `epoch` in response to a request sent at `asked_ms`.
-    /// `own_epoch` and `membership` are the writer's.
+    /// Records that a segment of group 0 reported `epoch` in response to a request sent at `asked_ms`. `own_epoch` and
+    /// `membership` are the writer's own epoch and its membership of that group.
     pub fn on_response(
         &mut self,
         segment: SegmentId,

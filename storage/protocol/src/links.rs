@@ -16,11 +16,12 @@ use crate::ids::PersistToken;
 /// The maximum number of extents (runs of records received together) that may wait above a gap in a segment's records.
 pub(crate) const MAX_WAITING_EXTENTS: usize = 16 * 1024;
 
-/// The error for records that conflict with the stored ones, by giving one record two different successors.
+/// The error for received records that conflict with the stored ones, because one record would have two different
+/// successors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChainConflict;
 
-/// The error for a truncation that reaches back to records which the segment no longer tracks individually.
+/// The error for a truncation that would remove records so old that the segment no longer tracks them individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TruncationTooDeep;
 
@@ -28,8 +29,8 @@ pub(crate) struct TruncationTooDeep;
 #[derive(Clone, Debug)]
 struct Extent {
     summary: Arc<BatchSummary>,
-    /// The last record that is not truncated. It is lower than the summary's last record if a recovery has truncated
-    /// the rest.
+    /// The LSN of the extent's last record that is not truncated. It is lower than the last LSN in `summary` if a
+    /// recovery has truncated the rest.
     last: Lsn,
     token: PersistToken,
     epoch: VolumeEpoch,
@@ -52,11 +53,12 @@ pub(crate) struct RecordLinks {
     waiting_extents: VecDeque<Extent>,
     /// The LSN of the highest record received, whether or not there is a gap below it.
     highest_lsn: Lsn,
-    /// The last record of the gapless chain at or below the persisted VDL.
+    /// The LSN of the last record at or below the persisted VDL up to which the segment has no gap.
     chain_base: Lsn,
-    /// The persisted VDL. Records below it need not be tracked individually.
+    /// The persisted VDL. Records at or below it need not be tracked individually, because no recovery can truncate
+    /// them.
     tracked_above_lsn: Lsn,
-    /// The batches of the gapless chain that have records above the persisted VDL.
+    /// The batches at or below SCL that contain records above the persisted VDL.
     chain: VecDeque<LinkedBatch>,
 }
 
@@ -204,7 +206,8 @@ impl RecordLinks {
         self.waiting_extents.get(at).filter(|e| e.token == token).map(|_| at)
     }
 
-    /// Advances SCL over every durable extent that follows it without a gap. Returns whether SCL changed.
+    /// Advances SCL over every durable extent (run of received records) that follows SCL without a gap. Returns whether
+    /// SCL changed.
     #[inline(always)]
     pub(crate) fn advance_scl(&mut self, over_gaps: bool) -> bool {
         let before = self.scl;
@@ -254,8 +257,9 @@ impl RecordLinks {
         (runs, cpls)
     }
 
-    /// Advances SCL to `tail`, after page images have replaced all records up to it. `floor` is a VDL at which `tail`
-    /// is the group's last record. Waiting extents that start below `tail` are dropped, and are sent again if needed.
+    /// Advances SCL to `tail`, after page images have replaced all records up to that LSN. `floor` is a VDL at which
+    /// `tail` is the group's last record. Waiting extents (runs of records above a gap) that start below `tail` are
+    /// dropped, and their records are sent again if needed.
     pub(crate) fn skip_to_lsn(&mut self, tail: Lsn, floor: Lsn) {
         self.tracked_above_lsn = self.tracked_above_lsn.max(floor);
         if tail > self.scl {
@@ -323,13 +327,14 @@ impl RecordLinks {
         }
     }
 
-    /// The first LSN, last LSN and receiving epoch of each waiting extent, for traces.
+    /// The first LSN, the last LSN and the epoch at receipt of each extent (run of records) that waits above a gap. For
+    /// traces.
     pub(crate) fn waiting_extent_info(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
         self.waiting_extents.iter().map(|e| (e.summary.first(), e.last, e.epoch))
     }
 }
 
-/// The last record of a batch that is at or below `last` and precedes the first truncated one.
+/// The LSN of the batch's last record that is at or below `last` and precedes the first truncated record.
 fn last_untruncated_record(summary: &BatchSummary, last: Lsn, history: &TruncationHistory) -> Option<Lsn> {
     match history.first_truncated_lsn(summary.first(), last) {
         None => Some(last),

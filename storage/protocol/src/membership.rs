@@ -41,8 +41,8 @@ const GROUPS_PER_SKIPPED_TICK_IN_OUTAGE: usize = 1024;
 /// The limit on concurrent membership changes for replacing the segments of unreachable nodes. The limit is low because
 /// a node may come back, and its remaining segments then need no replacement.
 const MAX_CHANGES_FOR_UNREACHABLE: usize = 16;
-/// The limit on concurrent membership changes for replacing lost segments. The metadata store is updated one membership
-/// at a time, so more changes would time out.
+/// The limit on concurrent membership changes that replace lost segments. The metadata store is updated one membership
+/// at a time, so any further changes would time out while they wait their turn.
 const MAX_CHANGES_FOR_LOST: usize = 256;
 
 /// Why a segment leaves its group.
@@ -68,8 +68,8 @@ pub enum ChangeStep {
     Publishing,
     /// The change is waiting for enough segments to store the new membership. Status output calls this step `settling`.
     Installing,
-    /// The change is waiting for the new segment to receive everything that was durable when it joined. Status output
-    /// calls this step `filling`.
+    /// The change is waiting for the new segment to receive all records that were durable when the segment joined.
+    /// Status output calls this step `filling`.
     CatchingUp,
 }
 
@@ -78,7 +78,7 @@ pub enum ChangeStep {
 pub struct ChangeStatus {
     /// The segment that is leaving.
     pub leaving_segment: SegmentId,
-    /// The segment that is joining. It counts in no read quorum until it has everything that was durable when the
+    /// The segment that is joining. It counts in no read quorum until it has all records that were durable when the
     /// change began.
     pub joining_segment: SegmentId,
     /// The LSN up to which the group was durable when the change began.
@@ -92,8 +92,8 @@ pub struct ChangeStatus {
 pub enum MembershipOutput {
     /// Send this creation request to the node.
     CreateSegment(NodeId, Box<CreateSegment>),
-    /// Send the messages that the writer or recovery now has for this membership's segments. Some of those segments may
-    /// be new.
+    /// Send the messages that the writer or recovery has pending for this membership's segments. Some of those segments
+    /// may be new.
     SendPending(PgId, Arc<Membership>),
     /// The replacement of the first member by the second has begun.
     ReplacementStarted(PgId, Member, Member, ChangeReason),
@@ -116,7 +116,7 @@ struct Change {
     replacements: Vec<(SegmentId, Member)>,
     step: ChangeStep,
     started_ms: u64,
-    /// The member whose node was unreachable, if that is the only reason for the change.
+    /// The member whose node was unreachable, if that is the only reason for the membership change.
     unreachable_member: Option<Member>,
 }
 
@@ -127,7 +127,8 @@ pub struct MembershipCore {
     epoch: VolumeEpoch,
     new_segment: NewSegmentParams,
     timeout_ms: u64,
-    /// The timeout for creating a segment. It doubles when a segment is created after it had timed out (README, rule 30).
+    /// The timeout for creating a segment. It doubles whenever a creation succeeds after it had already timed out
+    /// (README, rule 30).
     creation_timeout_ms: u64,
     /// For each node, the last segment whose creation timed out.
     timed_out_creations: BTreeMap<NodeId, SegmentId>,
@@ -143,10 +144,10 @@ pub struct MembershipCore {
     /// The highest membership epoch that each member has reported.
     reported_epochs: BTreeMap<Address, MembershipEpoch>,
     changes: BTreeMap<PgId, Change>,
-    /// The segment IDs that were allocated from the metadata store for the next tick.
+    /// The segment IDs that were allocated from the metadata store, for the next tick to assign to new segments.
     segment_ids: Range<u64>,
     segment_ids_needed: u64,
-    /// The lowest segment ID that may be used, even if the metadata store hands out a lower one.
+    /// The lowest segment ID that may be used, even if the metadata store allocates a lower one.
     min_segment_id: u64,
     /// The spare nodes that this state machine has activated.
     activated_spares: BTreeSet<NodeId>,
@@ -157,7 +158,7 @@ pub struct MembershipCore {
     /// The number of the group whose membership was last compared with the metadata store, and the time of that
     /// comparison.
     last_store_check: (u32, u64),
-    /// The number of upcoming ticks that skip the scan of the groups.
+    /// The number of upcoming ticks on which the protection groups are not scanned.
     ticks_to_skip: usize,
     outputs: VecDeque<MembershipOutput>,
     bugs: BugInjection,
@@ -201,7 +202,8 @@ impl MembershipCore {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Sets the nodes that may store segments. The pool must have been read after the last `on_response`.
+    /// Sets the nodes that may store segments. `pool` must have been read from the metadata store after the last call
+    /// to `on_response`.
     pub fn set_node_pool(&mut self, pool: Option<NodePool>) {
         // A newly added node gets the full timeout to come up.
         if let Some((before, now)) = self.node_pool.as_ref().zip(pool.as_ref()) {
@@ -278,7 +280,7 @@ impl MembershipCore {
         Some(ChangeStatus { leaving_segment, joining_segment, join_lsn, step: *step })
     }
 
-    /// Advances every change in an open volume by one step, and starts any that are needed.
+    /// Advances every membership change in an open volume by one step, and starts new changes where they are needed.
     pub fn tick_writer(&mut self, writer: &mut WriterCore) {
         if self.is_deposed || writer.fenced_by().is_some() {
             return;

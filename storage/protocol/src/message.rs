@@ -52,7 +52,7 @@ pub struct Append {
     pub epochs: Epochs,
     /// The VDL when the batch was sent. It is persisted with the batch.
     pub vdl: Lsn,
-    /// The last record of this protection group at or below `vdl`.
+    /// The LSN of this protection group's last record at or below `vdl`.
     pub pg_tail: Lsn,
     /// The lowest read point that any live instance may still request. It is at most `vdl`.
     pub read_floor: Lsn,
@@ -95,7 +95,7 @@ pub struct ReadPage {
     pub epochs: Epochs,
     /// The page to read.
     pub page: PageId,
-    /// The LSN as of which to read. It must be an LSN that the instance knows to have been a VDL.
+    /// The LSN as of which to read. The requesting instance must know that this LSN has been the VDL at some time.
     pub read_point: Lsn,
     /// The protection group's last record at or below a VDL. The requester may use any VDL that is **not below**
     /// `read_point`.
@@ -149,7 +149,8 @@ pub struct RangeReply {
     pub encoded_pages: SharedBytes,
 }
 
-/// An `Append` with compressed records. Transports compress and decompress it, so the state machines never see one.
+/// An `Append` with compressed records. Transports do the compression and decompression, so the state machines never
+/// see this message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompressedAppend {
     /// The `Append` without its records.
@@ -189,16 +190,17 @@ pub struct SealReport {
     /// The truncation history that is durable on the segment. The LSNs in this report exclude the records that it
     /// truncates.
     pub history: Arc<TruncationHistory>,
-    /// The last record up to which the segment has all records durably, without a gap.
+    /// The LSN up to which the segment durably has all of its group's records, without a gap.
     pub scl: Lsn,
     /// The highest VDL that the segment has persisted.
     pub persisted_vdl: Lsn,
     /// The read floor that the segment has persisted.
     pub read_floor: Lsn,
-    /// The last record of the segment's gapless chain at or below `persisted_vdl`. `chain` continues from it.
+    /// The LSN of the last record at or below `persisted_vdl` up to which the segment has no gap. `chain` continues
+    /// from there.
     pub chain_base: Lsn,
-    /// The records of the segment's gapless chain above `persisted_vdl`, in ascending order. If there are any, the last
-    /// is `scl`.
+    /// The records above `persisted_vdl` that the segment has without a gap, in ascending order. If there are any, the
+    /// last is `scl`.
     pub chain: Vec<LsnRun>,
     /// The records in `chain` that end a mini-transaction, in ascending order.
     pub cpls: Vec<Lsn>,
@@ -315,8 +317,8 @@ pub struct Records {
 pub enum FillSource {
     /// The sender is a recovery, which copies records to a write quorum before it writes its truncation history.
     Recovery,
-    /// The sender is a peer segment that closes a gap (gossip). As for an append, the receiver must have the epoch's
-    /// truncation history.
+    /// The sender is a peer segment that fills a gap in the receiver's records (gossip). As with an append, the
+    /// receiver must have the truncation history of the message's epoch.
     Peer,
 }
 
@@ -358,7 +360,7 @@ pub struct GapRequest {
     pub epochs: Epochs,
     /// The requester's SCL.
     pub scl: Lsn,
-    /// The last LSN of the gap if the requester has records above it, and otherwise the highest possible LSN.
+    /// The last LSN of the gap, if the requester has records above the gap. Otherwise it is the highest possible LSN.
     pub gap_end: Lsn,
 }
 
@@ -374,10 +376,10 @@ pub struct ImageRequest {
     pub epochs: Epochs,
     /// Whether the transfer is for a recovery or between peers.
     pub source: FillSource,
-    /// The VDL as of which to send the pages, as offered by the peer. If it is zero, the peer chooses one and starts at
-    /// the first page.
+    /// The VDL as of which to send the pages, as offered by the sending peer. If zero, that peer chooses the read point
+    /// and starts at the first page.
     pub read_point: Lsn,
-    /// The group's last record at or below `read_point`, as offered by the peer.
+    /// The LSN of the group's last record at or below `read_point`, as offered by the peer that sends the pages.
     pub pg_tail: Lsn,
     /// Only pages with a record above this LSN are requested.
     pub changed_after: Lsn,
@@ -399,9 +401,9 @@ pub struct Images {
     pub source: FillSource,
     /// The VDL as of which the pages are sent.
     pub read_point: Lsn,
-    /// The last record of the group at or below `read_point`.
+    /// The LSN of the group's last record at or below `read_point`.
     pub pg_tail: Lsn,
-    /// Pages without a record above this LSN are omitted. The requester must already have images of them.
+    /// Pages without a record above this LSN are omitted. The requester must already have images of the omitted pages.
     pub changed_after: Lsn,
     /// The start of the page range that this message covers.
     pub first_page: PageId,
@@ -412,8 +414,8 @@ pub struct Images {
     pub images: PageImages,
 }
 
-/// Requests a segment's `Status`. The response includes the promised epoch, so a read quorum of responses renews a
-/// writer's read lease.
+/// Requests a segment's `Status`. The response includes the newest epoch that the segment has promised to honour, so a
+/// read quorum of responses proves that a writer is not fenced, which renews its read lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatusRequest {
     /// The destination segment.

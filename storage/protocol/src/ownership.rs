@@ -49,8 +49,8 @@ pub enum FolderSwitchReason {
     /// The cluster was copied or moved, or its settings changed. If the writer that owns the old archive folder is
     /// still running, that writer clears this reason from the folder's owner record.
     ClusterMoved,
-    /// Both this cluster and the folder's owner had a valid claim to the folder. Only an operator can determine which
-    /// of the two is the primary.
+    /// Both this cluster and the archive folder's owner appeared to be entitled to the folder. Only an operator can
+    /// determine which of the two is the primary.
     OwnerConflict,
 }
 
@@ -59,9 +59,10 @@ pub enum FolderSwitchReason {
 pub struct ArchiveClaim {
     /// The folder's number.
     pub folder_id: u64,
-    /// The epoch of the newest writer that has tried to take over the folder.
+    /// The epoch of the newest writer that has tried to take over the cluster's archive folder.
     pub epoch: VolumeEpoch,
-    /// The location of the newest writer that has tried to take over the folder. Archive format 3 did not record this.
+    /// The location of the newest writer that has tried to take over the cluster's archive folder. Archive format 3 did
+    /// not record the location.
     pub location: Option<ClusterLocation>,
     /// The random IDs of this cluster's most recent writers.
     pub writer_ids: Vec<u64>,
@@ -87,13 +88,14 @@ pub struct ArchiveWriter {
 pub struct OwnerRecord {
     /// The writer that may add objects.
     pub owner: Option<ArchiveWriter>,
-    /// The ID of a writer that is taking over the folder. While it is set, the current owner's uploads do not count.
+    /// The ID of a writer that is taking over the archive folder. While it is set, the current owner's uploads do not
+    /// count as archived.
     pub sealing_writer_id: Option<u64>,
-    /// The limits that invalidate late uploads by former owners, as pairs of an epoch and an LSN. A log object of a
-    /// lower epoch that ends above the LSN is invalid.
+    /// Pairs of an epoch and an LSN that invalidate late uploads by the folder's former owners. An archived log object
+    /// is invalid if it has a lower epoch than a pair and ends above that pair's LSN.
     pub fences: Vec<(VolumeEpoch, Lsn)>,
-    /// Why a cluster has switched from this folder to another one, if any has. The primary's log may then continue in
-    /// the other folder.
+    /// Why a cluster has switched from this archive folder to another one, if any cluster has. The primary's log may
+    /// then continue in the other folder.
     pub folder_switch_reason: Option<FolderSwitchReason>,
 }
 
@@ -104,7 +106,7 @@ impl OwnerRecord {
         self.fences.iter().any(|(from, end)| epoch < *from && upto > *end)
     }
 
-    /// Whether no writer is known to have run after the writer of this epoch.
+    /// Whether the writer of `epoch` is the last one known to have run.
     pub fn has_no_later_writer(&self, epoch: VolumeEpoch) -> bool {
         self.owner.is_none_or(|owner| owner.epoch <= epoch)
             && self.sealing_writer_id.is_none()
@@ -117,48 +119,52 @@ impl OwnerRecord {
 pub enum LogPrefixMatch {
     /// The folder's log is not a prefix of the volume's.
     Diverged,
-    /// The folder's log ends at a durable LSN of the volume, but a copy of the volume may have used that LSN for
-    /// another record.
+    /// The archive folder's log ends at an LSN that is durable in this volume. That is no proof of a match, because a
+    /// copy of the volume may have used the same LSN for another record.
     Plausible,
-    /// The folder's log is empty, or its last records match the volume's.
+    /// The archive folder's log is empty, or its last records match the volume's.
     Proven,
 }
 
-/// A summary of the valid objects in an archive folder. It excludes late uploads by former owners.
+/// A summary of the valid objects in an archive folder. It excludes objects that former owners uploaded after they had
+/// lost the folder.
 #[derive(Clone, Copy, Debug)]
 pub struct FolderListing {
     /// The highest epoch among the objects, or `None` if there are none.
     pub newest_epoch: Option<VolumeEpoch>,
     /// The highest LSN among the objects.
     pub end_lsn: Lsn,
-    /// Whether the objects form a prefix of the volume's log.
+    /// Whether the log objects in the archive folder form a prefix of the volume's log.
     pub prefix_match: LogPrefixMatch,
-    /// Whether the folder also contains invalid objects, which former owners uploaded too late.
+    /// Whether the archive folder also contains invalid objects, which former owners uploaded after they had lost the
+    /// folder.
     pub has_fenced_objects: bool,
 }
 
-/// The driver's next step in taking ownership of an archive folder. Each write is conditional on the value that the
-/// driver last read or wrote there.
+/// The driver's next step in taking ownership of an archive folder. Each write must only succeed if its target still
+/// has the value that the driver last read or wrote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnershipStep {
-    /// Read the cluster's archive claim from the metadata store, and call [`OwnershipCore::on_claim`].
+    /// Read the cluster's archive claim (its record of which archive folder it uses) from the metadata store, and call
+    /// [`OwnershipCore::on_claim`].
     ReadClaim,
     /// Write this archive claim to the metadata store, and call [`OwnershipCore::on_claim`] with it.
     WriteClaim(ArchiveClaim),
     /// Read the owner records of all archive folders, and call [`OwnershipCore::on_folders`].
     SearchFolders,
-    /// Read a folder's record, and call [`OwnershipCore::on_record`].
+    /// Read the owner record of the archive folder with this ID, and call [`OwnershipCore::on_record`].
     ReadOwnerRecord(u64),
-    /// Write a folder's record, and call [`OwnershipCore::on_record_written`].
+    /// Write the owner record of the archive folder with this ID, and call [`OwnershipCore::on_record_written`].
     WriteOwnerRecord(u64, OwnerRecord),
-    /// List the folder, and call [`OwnershipCore::on_listing`].
+    /// List the objects in the archive folder, and call [`OwnershipCore::on_listing`].
     ListFolder {
         /// The folder to list. It is the one whose owner record was read last.
         folder_id: u64,
         /// Whether the folder's last records must be compared with the volume's.
         must_compare_records: bool,
     },
-    /// This writer now owns the folder with this ID. The last listing shows the folder's contents.
+    /// This writer now owns the archive folder with this ID. The most recently supplied listing shows the folder's
+    /// contents.
     Acquired(u64),
     /// The volume has a newer writer.
     Deposed(VolumeEpoch),
@@ -184,7 +190,8 @@ enum ClaimState {
 }
 
 impl OwnershipCore {
-    /// Starts an attempt. `new_folder_id` is a random number to use if a new folder is needed.
+    /// Starts an attempt to take ownership of an archive folder. `new_folder_id` is a random number to use if a new
+    /// folder is needed.
     pub fn new(writer: ArchiveWriter, new_folder_id: u64) -> Self {
         Self {
             writer,
@@ -207,7 +214,8 @@ impl OwnershipCore {
         self.claim = claim.map_or(ClaimState::Absent, ClaimState::Known);
     }
 
-    /// Supplies the folders at the archive location. One may belong to this cluster if its metadata was lost.
+    /// Supplies the folders found at the archive location. If this cluster's metadata was lost, one of them may be its
+    /// own.
     pub fn on_folders(&mut self, folders: impl IntoIterator<Item = (u64, OwnerRecord)>) {
         let owned = folders.into_iter().filter_map(|(folder, record)| Some((folder, record.owner?)));
         let ours = owned.filter(|(_, owner)| owner.location.is_same_cluster(&self.writer.location));

@@ -236,8 +236,8 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
     Ok(true)
 }
 
-/// Whether two quorum expressions provably overlap by their counts alone. This is a fast path for the common
-/// memberships, because a recovery decodes and checks one membership for every segment.
+/// Whether two quorum expressions provably overlap, judging only by their segment counts. This is a fast path for the
+/// common memberships. It matters because a recovery decodes and checks one membership for every segment.
 fn overlaps_by_counting(first: &QuorumSet, second: &QuorumSet) -> bool {
     match (first, second) {
         (

@@ -20,8 +20,8 @@ const SHORT_QUEUE_PAGES: u64 = 16;
 const LOST_AFTER_US: u64 = 2_000_000;
 /// One read in this many is duplicated to the least recently used node, to measure that node's latency.
 const READS_PER_PROBE: u64 = 128;
-/// One read in this many is duplicated to a node that was recently much faster than the chosen one, to check whether it
-/// still is.
+/// One read in this many is also sent to a node that was recently much faster than the chosen node, to check whether
+/// that node is still faster.
 const READS_PER_EAGER_PROBE: u64 = 8;
 
 /// Balances page reads across nodes, by their latency and queue length.
@@ -50,7 +50,7 @@ struct OutstandingRead {
     node: NodeId,
     sent_at_us: u64,
     pages: u64,
-    /// The number of pages queued at the node, including this request's.
+    /// The number of pages queued at the node when this request was sent, including the request's own pages.
     queued_pages: u64,
 }
 
@@ -70,7 +70,7 @@ impl NodeStats {
 }
 
 /// Whether one latency exceeds another by more than noise. Noise must not move the reads of a page range away from the
-/// node that has cached it.
+/// node that has cached those pages.
 fn is_much_slower(us: u64, than_us: u64) -> bool {
     us > than_us + than_us / 2 + 100
 }
@@ -90,8 +90,8 @@ impl ReadBalancer {
             .sort_by_key(|candidate| Some(expected_us(candidate)).filter(|us| is_much_slower(*us, best_us)));
     }
 
-    /// Occasionally returns the index of a candidate to query in addition to the first, to learn whether it has become
-    /// faster.
+    /// Occasionally returns the index of a candidate node to query in addition to the first candidate, to learn whether
+    /// that node has become faster.
     pub fn choose_probe_target<T>(
         &mut self,
         candidates: &[T],
@@ -119,7 +119,7 @@ impl ReadBalancer {
         /// A read is hedged to another node after the usual latency, plus this many times the time that the pages
         /// queued ahead of it normally take.
         const QUEUE_TIME_FACTOR: u64 = 8;
-        /// The minimum time allowed per queued page, which is about one disk read.
+        /// The minimum time to allow for each page in a node's queue, which is about the duration of one disk read.
         const DISK_PAGE_US: u64 = 100;
 
         while let Some((&oldest, sent)) = self.requests.first_key_value()

@@ -58,7 +58,7 @@ pub struct ReaderCore {
 }
 
 impl ReaderCore {
-    /// Creates the state of a reader that starts at `applied`, a consistency point assigned by the writer.
+    /// Creates the state of a reader that starts at `applied_lsn`, a consistency point assigned by the writer.
     pub fn new(applied_lsn: Lsn) -> Self {
         Self { applied_lsn, ..Self::default() }
     }

@@ -1,4 +1,4 @@
-//! Decides the state of a volume after a crash, as pure functions of its sealed segments' reports.
+//! Decides the state of a volume after a crash, as pure functions of the reports from its sealed (fenced) segments.
 //!
 //! There is no redo replay. Recovery finds the last consistency point up to which no record is missing, copies the
 //! records that only a few segments have, and truncates everything above (SIGMOD 2017, section 4.3; SIGMOD 2018,
@@ -31,15 +31,15 @@ pub struct RecoveryDecision {
     pub vcl: Lsn,
     /// The highest consistency point at or below VCL.
     pub vdl: Lsn,
-    /// The truncation history that the recovery starts from. It is applied to the reports, and the new history extends
-    /// it.
+    /// The truncation history that the recovery starts from. It is applied to the segments' reports, and the recovery's
+    /// new history extends it.
     pub base_history: Arc<TruncationHistory>,
     /// The new truncation history: the one that the recovery started from, plus every LSN above VDL that any writer
     /// could have allocated.
     pub history: Arc<TruncationHistory>,
     /// The highest read floor that any segment persisted. No lower read point can be served.
     pub read_floor: Lsn,
-    /// For each protection group, its last record at or below VDL.
+    /// For each protection group, the LSN of its last record at or below VDL.
     pub group_tails: Vec<Lsn>,
     /// The highest VDL that any segment persisted. Everything up to it was acknowledged to a writer, so it stays
     /// durable even if this recovery fails. In contrast, `vdl` is only certain once the recovery has copied the records
@@ -72,7 +72,8 @@ pub enum DecisionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequiredSealQuorum {
     WriteQuorum,
-    /// A read quorum, which is enough to serve page reads before the recovery is complete (README, rule 28).
+    /// A read quorum must be sealed, which is enough to serve page reads before the recovery is complete (README, rule
+    /// 28).
     ReadQuorum,
 }
 
@@ -167,8 +168,8 @@ impl SealReport {
     }
 }
 
-/// Checks that a read quorum of a group's undamaged, caught-up segments has reported. Group 0 must also be sealed on a
-/// write quorum, so that two recoveries cannot both pass this check (step 2).
+/// Checks that a read quorum of a group's undamaged, caught-up segments has reported. Group 0 must also be sealed
+/// (reject older epochs) on a write quorum, so that two recoveries cannot both pass this check (step 2).
 fn check_group(
     pg: PgId,
     group: &GroupReports,
@@ -267,9 +268,9 @@ fn is_report_consistent(report: &SealReport) -> bool {
     runs_link && starts && cpls_inside && base_below && ends == report.scl
 }
 
-/// A report's SCL after applying the truncation history `base`, which may be newer than the segment's. The first
-/// truncated record and all later ones do not count. Returns `None` if the truncation reaches below the records that
-/// the report lists.
+/// The SCL of a segment's report after applying the truncation history `base`, which may be newer than the segment's
+/// own. The first truncated record and all later ones do not count. Returns `None` if the truncation starts below the
+/// records that the report lists.
 pub(crate) fn untruncated_scl(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
     if base.is_truncated(report.chain_base) {
         return None;
@@ -285,8 +286,8 @@ pub(crate) fn untruncated_scl(report: &SealReport, base: &TruncationHistory) -> 
     Some(scl)
 }
 
-/// Follows the volume's record chain from the highest persisted VDL (step 4). VCL is where the chain breaks, and VDL is
-/// the last consistency point up to there.
+/// Follows the volume's record chain from the highest persisted VDL (step 4 of recovery). VCL is where the chain
+/// breaks, and VDL is the last consistency point at or below VCL.
 fn find_vcl_and_vdl(persisted_vdl: Lsn, voices: &[VoterReport<'_>]) -> (Lsn, Lsn) {
     let runs_of = |v: &VoterReport<'_>| -> Vec<LsnRun> {
         let live = v.report.chain.iter().filter(|r| r.first <= v.scl);

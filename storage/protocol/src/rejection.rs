@@ -12,7 +12,7 @@ pub const DISK_FULL_NOTICE_ID: RequestId = RequestId::new(1 << 59);
 /// flight.
 pub const DISK_LOW_NOTICE_ID: RequestId = RequestId::new(1 << 55);
 /// The ID of a status request that permits the node to use its reserved disk space. The writer sends it when records
-/// that would free space are waiting.
+/// that would free space are blocked by a full disk.
 pub const USE_RESERVE_REQUEST_ID: RequestId = RequestId::new(1 << 55 | 1);
 /// How long a node may use its reserved disk space after the writer has requested that.
 pub const USE_RESERVE_DURATION: core::time::Duration = core::time::Duration::from_secs(3);
@@ -20,7 +20,7 @@ pub const USE_RESERVE_DURATION: core::time::Duration = core::time::Duration::fro
 /// Why a segment rejects a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {
-    /// The segment has promised a newer volume epoch, so the requester is permanently fenced.
+    /// The segment has promised to reject epochs older than a newer writer's, so the requester is permanently fenced.
     #[error("fenced: volume epoch {current} has been promised")]
     Fenced {
         /// The newest epoch that the segment has promised.
@@ -56,14 +56,15 @@ pub enum RejectReason {
         /// The lowest read point that is still served.
         read_floor: Lsn,
     },
-    /// The node does not have this segment. That never means an empty segment, because segments are created before they
-    /// are used.
+    /// The node does not have this segment. This never means that the segment is merely empty, because segments are
+    /// created before they are used.
     #[error("no such segment here")]
     UnknownSegment,
     /// The page lies outside the segment's range.
     #[error("the page lies in another protection group")]
     WrongPage,
-    /// The records conflict with the segment's or are truncated, which indicates a fault in the requester.
+    /// The request's records conflict with the segment's own or were truncated, which indicates a fault in the
+    /// requester.
     #[error("the records contradict the segment's")]
     BadRecords,
     /// The records would leave a gap in the segment's log, and too many records are already waiting above gaps. The
@@ -79,7 +80,7 @@ pub enum RejectReason {
     /// The disk is full. Service resumes when space is freed.
     #[error("out of space")]
     OutOfSpace,
-    /// The requested records have been garbage-collected. Their changes are in the pages.
+    /// The requested records have been garbage-collected. Their changes are already in the page images.
     #[error("records at or below {collected_lsn} have been garbage-collected")]
     RecordsGarbageCollected {
         /// The highest LSN that has been garbage-collected.

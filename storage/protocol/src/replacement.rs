@@ -32,18 +32,20 @@ pub enum ReplacementState {
     /// Send this to the joining segment's node until it responds, then call `on_created` (README, rule 13).
     Create(Box<CreateSegment>),
     /// Replace the previous membership in the metadata store with this one, by compare-and-set, then call
-    /// `on_published` or `on_superseded`. The store shows whether this was already done before a crash.
+    /// `on_published` or `on_superseded`. After a crash, the stored value shows whether this step was already done.
     Publish(Arc<Membership>),
-    /// Pass this to `WriterCore::change_membership`, and connect to its new segments.
+    /// Pass this membership to `WriterCore::change_membership`, and connect to its new segments.
     Install(Arc<Membership>),
-    /// Wait until the new membership is stored on a write quorum, both with the old segment and with the new one.
+    /// Wait until the new membership is stored on a write quorum, both when counting the leaving segment and when
+    /// counting the joining one instead.
     WaitingForQuorum,
     /// Wait until the joining segment has everything that was durable when it joined. Its peers send it the data.
     CatchingUp,
     /// The replacement is complete, with this membership.
     Done(Arc<Membership>),
-    /// The replacement is obsolete: the metadata store's membership differs from the one that it started from, or it
-    /// was abandoned before being published. Reread the store and start again.
+    /// The replacement is obsolete: either the metadata store's membership is no longer the one that the replacement
+    /// started from, or the replacement was abandoned before being written to the store. Reread the store and start
+    /// again.
     Superseded,
 }
 
@@ -63,7 +65,8 @@ pub struct ReplacementCore {
     pg: PgId,
     leaving_segment: SegmentId,
     joining_segment: SegmentId,
-    /// The membership that the current phase concerns: the one being published, being installed, or in effect.
+    /// The membership that the replacement's current phase concerns: the one being written to the metadata store, being
+    /// sent to the segments, or in effect.
     target_membership: Arc<Membership>,
     phase: Phase,
     is_abandoned: bool,
@@ -73,10 +76,10 @@ impl ReplacementCore {
     /// Starts replacing `failed` with a brand-new segment on any node, such as the same node with an empty disk. The
     /// new segment's ID comes from the metadata store and is never reused.
     ///
-    /// The new segment's join LSN is set here, to the group's current PGCL. From now on the writer counts a record as
-    /// durable only if it also meets the next membership's write quorum. Otherwise a record above the join LSN could
-    /// reach only the old quorum before the change is installed. A later read quorum that includes the joining segment
-    /// could then miss it.
+    /// The new segment's join LSN (the SCL that it must reach to count in quorums) is set here, to the group's current
+    /// PGCL. From now on the writer counts a record as durable only if it also meets the next membership's write
+    /// quorum. Otherwise a record above the join LSN could reach only the old quorum before the change is installed. A
+    /// later read quorum that includes the joining segment could then miss that record.
     ///
     /// # Errors
     /// Fails if the group is already being changed or does not contain `failed`, or if the quorums would not overlap.
@@ -235,7 +238,7 @@ impl ReplacementCore {
             && self.target_membership.member(self.joining_segment).is_some()
     }
 
-    /// Whether the joining segment has everything that was durable when it joined (README, rule 8).
+    /// Whether the joining segment has all records that were durable when it joined (README, rule 8).
     fn is_complete(&self, writer: &WriterCore) -> bool {
         self.target_membership
             .member(self.joining_segment)

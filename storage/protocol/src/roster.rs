@@ -11,7 +11,8 @@ use redoubt_page::Lsn;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::throttle::Pressure;
 
-/// How long a reader may go without applying any record before it stops slowing down writers.
+/// How long a lagging reader may go without applying any record before the throttle stops slowing down writers for its
+/// sake.
 const PROGRESS_TIMEOUT_MS: u64 = 1000;
 
 /// The oldest page versions and snapshots that an instance may still need.
@@ -49,23 +50,25 @@ struct ReaderEntry {
 pub struct ReaderRegistry {
     timeout_ms: u64,
     max_lag_bytes: u64,
-    /// The horizons at the end of the replication stream, where the next reader will start.
+    /// The oldest page versions and snapshots that a reader needs if it starts at the end of the replication stream, as
+    /// the next new reader will.
     stream_end: RetentionHorizons,
     streamed_bytes: u64,
-    /// Byte offsets in the replication stream, used to measure lag. Each entry is an LSN that some reader has not
-    /// passed yet, with the number of bytes streamed before it.
+    /// Byte offsets in the replication stream, used to measure the readers' lag. Each entry is an LSN that some reader
+    /// has not passed yet, with the number of bytes streamed before that LSN.
     stream_offsets: VecDeque<(Lsn, u64)>,
     readers: BTreeMap<u64, ReaderEntry>,
-    /// The horizons that hold back vacuum after a reader's eviction, one per eviction. Each applies until the barrier
-    /// record that stops the evicted reader is logged.
+    /// For each evicted reader, the oldest snapshots and page versions that vacuum must still respect. Each entry
+    /// applies until the barrier record that stops that reader is logged.
     unlogged_barriers: VecDeque<RetentionHorizons>,
-    /// The number of unlogged barrier records (which stop evicted readers) that the driver has been requested to log.
+    /// The number of barrier records (which stop evicted readers) that the driver was asked to log and has not logged
+    /// yet.
     requested_barriers: usize,
     bugs: BugInjection,
 }
 
 impl ReaderRegistry {
-    /// Creates a registry without readers, for a replication stream that starts at `head`.
+    /// Creates a registry without readers, for a replication stream that currently ends at `stream_end`.
     pub fn new(stream_end: RetentionHorizons, timeout_ms: u64, max_lag_bytes: u64) -> Self {
         let (stream_offsets, readers, bugs) = Default::default();
         // Start with one barrier, for readers that this writer does not know about.
@@ -132,7 +135,8 @@ impl ReaderRegistry {
         }
     }
 
-    /// Records that `bytes` more bytes of records were streamed, up to `head`.
+    /// Notes that `bytes` more bytes of records were streamed to the readers. `head` has the horizons at the new end of
+    /// the stream.
     pub fn on_streamed(&mut self, head: RetentionHorizons, bytes: u64) {
         if bytes > 0 {
             self.stream_offsets.push_back((head.read_point, self.streamed_bytes));
@@ -152,7 +156,7 @@ impl ReaderRegistry {
         self.stream_offsets.partition_point(|(mark, _)| *mark <= lsn)
     }
 
-    /// The limit on the rate of bulk writes that is caused by readers which are lagging but still making progress.
+    /// The limit on the rate of bulk writes, imposed while readers are lagging but still making progress.
     pub fn pressure(&self, now_ms: u64) -> Option<Pressure> {
         let advancing = |entry: &&ReaderEntry| {
             entry.last_progress_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_TIMEOUT_MS)
@@ -172,7 +176,7 @@ impl ReaderRegistry {
         self.readers.iter().filter(|(_, entry)| is_overdue(entry)).map(|(reader, _)| *reader).collect()
     }
 
-    /// Evicts a reader. It gets no further records from this writer or any later one.
+    /// Evicts a reader. The reader gets no further records from this writer or any later writer.
     pub fn remove(&mut self, reader: u64) {
         self.unlogged_barriers.push_back(self.horizons());
         self.readers.remove(&reader);
@@ -186,15 +190,16 @@ impl ReaderRegistry {
         is_due
     }
 
-    /// Reports that the oldest requested barrier record, which stops evicted readers, has been assigned its LSN.
+    /// Reports that the oldest requested barrier record has been assigned its LSN. A barrier record stops evicted
+    /// readers.
     pub fn on_barrier_logged(&mut self) {
         self.unlogged_barriers.pop_front();
         self.requested_barriers = self.requested_barriers.saturating_sub(1);
     }
 
-    /// The horizons that vacuum must respect. They include those of an evicted reader until the barrier record that
-    /// stops it is logged. The read floor need not wait for that record, because a read below it fails instead of
-    /// returning wrong rows.
+    /// The horizons that vacuum must respect. An evicted reader's horizons count until the barrier record, which stops
+    /// that reader, is logged. The read floor can advance without waiting for that record, because a read below the
+    /// floor fails instead of returning wrong rows.
     pub fn vacuum_horizons(&self) -> RetentionHorizons {
         let held = self.unlogged_barriers.iter().filter(|_| !self.bugs.has(InjectedBug::VacuumBeforeBarrier));
         held.copied().fold(self.horizons(), RetentionHorizons::oldest)

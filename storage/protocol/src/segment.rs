@@ -23,7 +23,7 @@ use crate::rejection::RejectReason;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Health {
     Running,
-    /// A flush failed. The log is unusable, and nothing is retried on it.
+    /// A flush failed. The segment's log is unusable, and no write to it is retried.
     LogFailed,
 }
 
@@ -37,7 +37,8 @@ struct UnflushedWrite {
     from: SenderId,
 }
 
-/// A control state that the driver has not yet reported durable, and the request that is waiting for it.
+/// A control state (the segment's epochs, history and membership) that the driver has not yet reported durable, and the
+/// request that is waiting for it.
 #[derive(Clone, Debug)]
 struct UnflushedControl {
     token: ControlToken,
@@ -61,7 +62,8 @@ enum ControlReply {
 pub struct SegmentCore {
     /// The control state that is durable.
     durable_control: ControlState,
-    /// The newest control state, which may not be durable yet. Requests with older epochs are already rejected.
+    /// The newest control state (the segment's epochs, history and membership), which may not be durable yet. Requests
+    /// with older epochs are already rejected.
     newest_control: ControlState,
     unflushed_control: VecDeque<UnflushedControl>,
     next_control_token: u64,
@@ -77,7 +79,8 @@ pub struct SegmentCore {
     persisted_positions: LogPositions,
     coalesced_lsn: Lsn,
     gc_lsn: Lsn,
-    /// The driver's handle for the sender of the last append. Changes of SCL are reported to it unsolicited.
+    /// The driver's handle for the sender of the last append. When SCL changes, that sender is told without having
+    /// asked.
     writer_connection: Option<SenderId>,
     /// The incoming page transfer, if any.
     transfer_receiver: TransferReceiver,
@@ -85,7 +88,8 @@ pub struct SegmentCore {
     health: Health,
     is_undamaged: bool,
     is_out_of_space: bool,
-    /// Whether records that leave a gap are rejected, because the log has no space for the records that would close it.
+    /// Whether the segment rejects records that leave a gap. It does so when its log has no space for the records that
+    /// would close the gap.
     rejects_gaps: bool,
     outputs: VecDeque<CompactOutput>,
     bugs: BugInjection,
@@ -313,8 +317,8 @@ impl SegmentCore {
         }
     }
 
-    /// Checks the epoch of records that a recovery copies to this segment. The epoch must be durable here, but its
-    /// truncation history need not be written yet (README, rule 5).
+    /// Checks the epoch of records that a recovery copies to this segment. The epoch must be durable on this segment,
+    /// but the epoch's truncation history need not be written yet (README, rule 5).
     fn check_recovery_epoch(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
         self.check_health()?;
         let current = self.newest_control.volume_epoch;
@@ -398,13 +402,14 @@ impl SegmentCore {
         }
     }
 
-    /// Sets whether all durable records and images can be read back. If not, the segment does not count in a recovery's
-    /// quorum until it is repaired.
+    /// Sets whether all durable records and page images can be read back. If not, the segment does not count in a
+    /// recovery's quorum until it is repaired.
     pub fn set_undamaged(&mut self, clean: bool) {
         self.is_undamaged = clean;
     }
 
-    /// Sets whether the disk has no space for records. Control state has reserved space and is still written.
+    /// Sets whether the disk has no space for records. The segment's control state (its epochs and membership) is still
+    /// written, because space is reserved for it.
     pub fn set_out_of_space(&mut self, out_of_space: bool) {
         self.is_out_of_space = out_of_space;
     }
@@ -422,7 +427,7 @@ impl SegmentCore {
         had_any
     }
 
-    /// Accepts records that leave a gap again, once the log has space for them.
+    /// Resumes accepting records that leave a gap above SCL. Call this once the log has space for them.
     pub fn allow_gaps(&mut self) {
         self.rejects_gaps = false;
     }
@@ -431,9 +436,9 @@ impl SegmentCore {
         self.rejects_gaps && batch.summary().prev_pg_lsn() > self.links.highest_lsn()
     }
 
-    /// Reports that the durable page images now include every record up to `upto`, which no recovery can truncate. If
-    /// the images were built from the log of another segment in the same shard, they may include records that this
-    /// segment lacked. Its SCL then advances to `upto`.
+    /// Reports that the durable page images now include every record up to `upto`, an LSN that no recovery can
+    /// truncate. If the images were built from the log of another segment in the same shard, they may include records
+    /// that this segment lacked. This segment's SCL then advances to `upto`.
     pub fn on_coalesced(&mut self, upto: Lsn) {
         if upto > self.persisted_positions.vdl {
             // This VDL came from a neighbour and is not in the log yet. The images contain it, so a restart finds it

@@ -4,7 +4,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, apply, records};
 
-/// A function that decompresses a zstd frame and returns its length, or `None` if it is damaged or longer than a page.
+/// A function that decompresses a zstd frame and returns the decompressed length, or `None` if the frame is damaged or
+/// expands to more than a page.
 pub type DecompressFn = fn(&[u8], &mut [u8; PAGE_BYTES]) -> Option<usize>;
 
 /// A page as a base image plus records, which the client assembles.
@@ -14,15 +15,15 @@ pub struct PageParts<'a> {
     pub lsn: Lsn,
     /// The checksummed base image, compressed.
     pub image: &'a [u8],
-    /// The first records to apply to the base image, compressed. May be empty.
+    /// The earlier part of the records to apply to the base image, compressed. May be empty.
     pub compressed_records: &'a [u8],
     /// The remaining records, uncompressed.
     pub records: &'a [u8],
 }
 
 impl<'a> PageParts<'a> {
-    /// Encodes the parts. Returns `None` unless the result is shorter than a page, which distinguishes it from a whole
-    /// image.
+    /// Encodes the parts. Returns `None` unless the result is shorter than a page, because the length is what
+    /// distinguishes encoded parts from a whole image.
     pub fn encode(&self) -> Option<Vec<u8>> {
         let length = |part: &[u8]| u16::try_from(part.len()).ok().map(u16::to_le_bytes);
         let (lsn, lengths) =

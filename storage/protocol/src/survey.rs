@@ -3,10 +3,11 @@
 //!
 //! Every node is queried for every group that the store lists, and for further groups until one has no segments. Any
 //! epoch, membership or group that ever accepted a write is on a write quorum, so the survey waits until the
-//! unresponsive nodes cannot form one.
+//! unresponsive nodes are too few to form a write quorum.
 //!
 //! There may have been several attempts to add a group. An attempt that a writer may use is *activated* on a write
-//! quorum, meaning that its segments have a history (README, rule 26). No other attempt has a later history.
+//! quorum, meaning that its segments have a truncation history (README, rule 26). No other attempt has a later
+//! truncation history.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -49,8 +50,9 @@ pub struct StoredLayout {
 pub struct LayoutSurveyResult {
     /// The layout, or `None` if the nodes store no volume.
     pub layout: Option<VolumeLayout>,
-    /// Whether the result may still change: it is unexpected, and some nodes have not responded. A node that lost its
-    /// disk reports having no segment, so the driver waits a little longer for the others.
+    /// Whether the survey's result may still change, because it is unexpected and some nodes have not responded. An
+    /// unexpected result can come from a node that lost its disk and so reports having no segment. The driver therefore
+    /// waits a little longer for the other nodes.
     pub is_tentative: bool,
 }
 
@@ -67,7 +69,7 @@ impl Membership {
     }
 
     /// Whether this membership, as reported by segments, should overwrite the one in the metadata store. The store may
-    /// legitimately be one step ahead of the segments.
+    /// legitimately be one membership change ahead of the segments.
     pub fn should_replace_stored(&self, stored: &Membership) -> bool {
         self != stored && !(self.shares_segment_with(stored) && stored.epoch() > self.epoch())
     }
@@ -214,7 +216,7 @@ impl LayoutSurveyCore {
         )
     }
 
-    /// The memberships starting at the first queried group, and the volume's number of groups.
+    /// The memberships of the groups from the first queried one onward, and the total number of groups in the volume.
     fn surveyed_groups(&self) -> Option<(Vec<Arc<Membership>>, usize)> {
         let (mut groups, mut has_changed) = (Vec::new(), self.stored_layout.groups.is_empty());
         for pg in self.first_group..self.responses.len() {
@@ -338,8 +340,8 @@ impl LayoutSurveyCore {
         stored.filter(is_ahead).or(Some(found))
     }
 
-    /// Returns a group's newest membership. It starts at `newest`, and repeatedly moves to any newer membership that
-    /// one of the current members has reported.
+    /// Returns a group's newest membership. The search starts at `newest`, and repeatedly moves on to any newer
+    /// membership that a member of the current one has reported.
     fn follow_membership_changes<'a>(
         &'a self,
         pg: usize,

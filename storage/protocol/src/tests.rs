@@ -40,8 +40,8 @@ fn lsn(raw: u64) -> Lsn {
     Lsn::new(raw)
 }
 
-/// Builds a batch from records given as (LSN, previous LSN in the volume, is CPL). The first follows `prev_pg` in its
-/// group.
+/// Builds a batch from records given as (LSN, previous LSN in the volume, whether it ends a mini-transaction). The
+/// first record follows `prev_pg` in its protection group.
 fn batch_from_records(pg: u32, prev_pg: u64, records: &[(u64, u64, bool)]) -> RecordBatch {
     let mut builder = BatchBuilder::default();
     let mut prev = prev_pg;

@@ -36,7 +36,7 @@ const CAUSE_REPORT_US: u64 = 1_000_000;
 pub enum ThrottleCause {
     /// Earlier records are not durable yet.
     Durability,
-    /// The nodes' logs fill faster than they are coalesced.
+    /// The nodes' logs fill faster than their records are coalesced into page images.
     Coalescing,
     /// A reader is lagging.
     Reader,
@@ -96,8 +96,8 @@ impl Ticket {
 pub enum Admission {
     /// The session may continue to append, until its next admission is due.
     Granted,
-    /// The session must wait. It polls again when it is next in the queue and VDL, the rate limit or the queue has
-    /// changed.
+    /// The session must wait. It should poll again once it is next in the queue, whenever VDL, the rate limit or the
+    /// queue changes.
     Wait {
         /// The reason for the wait.
         cause: ThrottleCause,
@@ -163,8 +163,8 @@ impl Throttle {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Requests permission for a session to continue appending. If the ticket shows that it writes in bulk, the driver
-    /// must send the unsent records now. `awaited` is the highest LSN that a commit has waited for.
+    /// Requests permission for a session to continue appending. If the returned ticket shows that the session writes in
+    /// bulk, the driver must send the unsent records now. `awaited` is the highest LSN that a commit has waited for.
     pub fn request_admission(
         &mut self,
         now_us: u64,

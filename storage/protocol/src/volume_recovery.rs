@@ -42,7 +42,8 @@ pub enum RecoveryState {
     Open,
     /// Another recovery has a newer epoch, or may have the same one.
     Fenced(VolumeEpoch),
-    /// The reports do not allow a decision. `MembershipCore::tick_recovery` resolves the `NewerMembership` case.
+    /// The segments' reports do not allow a recovery decision. `MembershipCore::tick_recovery` resolves the
+    /// `NewerMembership` case.
     Undecidable(DecisionError),
 }
 
@@ -50,8 +51,8 @@ pub enum RecoveryState {
 #[derive(Debug)]
 struct SegmentProgress {
     segment: SegmentId,
-    /// The segment's SCL after earlier recoveries' truncations are applied. Unknown until the segment has reported or
-    /// has stored that truncation history.
+    /// The segment's SCL after earlier recoveries' truncations are applied. `None` until the segment has reported, or
+    /// has stored the history of those truncations.
     scl: Option<Lsn>,
     /// The epoch of the segment's truncation history.
     history_epoch: VolumeEpoch,
@@ -94,8 +95,8 @@ pub struct RecoveryCore {
 }
 
 impl RecoveryCore {
-    /// Starts recovering the volume with these groups, under an epoch that was never used before. `allocation_limit` is
-    /// the volume's own (see `LSN_ALLOCATION_LIMIT`).
+    /// Starts recovering the volume with these groups, under an epoch that was never used before. `allocation_limit`
+    /// must be the LSN allocation limit with which the volume was created (see `LSN_ALLOCATION_LIMIT`).
     ///
     /// # Panics
     /// Panics if there is no group.
@@ -208,7 +209,7 @@ impl RecoveryCore {
     }
 
     /// Requests whole pages for a segment that is being brought up to date, because the source segment's log no longer
-    /// has the records that it lacks.
+    /// has the records that the lagging segment lacks.
     fn request_images(&mut self, refused: &Rejected) {
         let Some(group) = self.groups.get_mut(refused.from.pg.get() as usize) else { return };
         let membership = group.reports.membership.epoch();
@@ -231,7 +232,7 @@ impl RecoveryCore {
         self.outputs.push_back((refused.from, Message::ImageRequest(ask)));
     }
 
-    /// Relays a page transfer message. Like records, pages go between segments through the recovery, because the
+    /// Relays a page transfer message. Like records, pages travel between segments by way of the recovery, because the
     /// segments know only each other's IDs.
     fn relay(&mut self, to: Address, epochs: Epochs, message: &Message) {
         if self.state != RecoveryState::Copying || epochs.volume != self.epoch {
@@ -279,7 +280,7 @@ impl RecoveryCore {
         }
     }
 
-    /// Tries to make the recovery decision. Returns whether the reports allowed one.
+    /// Tries to decide the volume's recovered state. Returns whether the segments' reports allowed a decision.
     fn decide(&mut self, promises: RequiredSealQuorum) -> bool {
         let reports: Vec<GroupReports> = self.groups.iter().map(|g| g.reports.clone()).collect();
         match decide_with_quorum(self.epoch, self.lsn_allocation_limit, &reports, promises, self.bugs) {
@@ -562,7 +563,7 @@ impl GroupProgress {
         self.segments.iter_mut().find(|c| c.segment == segment)
     }
 
-    /// The segment for which this request is fetching records.
+    /// The segment that will receive the records which this request is fetching.
     fn segment_for_request(&mut self, request: RequestId) -> Option<&mut SegmentProgress> {
         self.segments.iter_mut().find(|c| c.copy_pacer.request == Some(request))
     }
@@ -587,7 +588,7 @@ impl GroupProgress {
         self.reports.membership.write_quorum().is_satisfied(has)
     }
 
-    /// Chooses a segment to copy from that has all records up to `tail`. Each attempt picks a different one.
+    /// Chooses a source segment that has all records up to `tail`. Each attempt picks a different segment.
     fn choose_copy_source(&self, tail: Lsn, base: VolumeEpoch, attempt: usize) -> Option<SegmentId> {
         let holds = |c: &&SegmentProgress| {
             c.is_undamaged && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail)

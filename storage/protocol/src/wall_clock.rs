@@ -21,8 +21,8 @@ const MAX_CLOCK_ADJUSTMENT_US: i64 = 60_000_000;
 /// the last one.
 const MAX_PENDING_STAMPS: usize = 192;
 
-/// A wall clock reading tied to an LSN. No commit above `lsn` was acknowledged before the clock of the writer of
-/// `epoch` showed `time_us`.
+/// A wall clock reading tied to an LSN. No commit above `lsn` was acknowledged before the wall clock showed `time_us`.
+/// The clock is that of the writer with volume epoch `epoch`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockStamp {
     /// A consistency point: the VDL at the time of the reading.
@@ -85,7 +85,7 @@ pub struct LogRangeForTime {
     pub lower_bound: ClockStamp,
     /// The LSN of the last clock reading before the target time.
     pub last_lsn_before_target: Lsn,
-    /// The end of the range. Commits above this LSN follow the target time, whatever their timestamps.
+    /// The end of the LSN range. Commits above this LSN happened after the target time, whatever their timestamps say.
     pub upper_bound: Lsn,
 }
 
@@ -98,11 +98,12 @@ pub enum TimeLookupResult {
     Found {
         /// The range of the log in which the clock passed the time.
         range: LogRangeForTime,
-        /// Whether some clock readings contradict the result: they are before the range but have a later time, or after
-        /// it but have an earlier time.
+        /// Whether some clock readings contradict the result: they precede the LSN range but are later than the target
+        /// time, or follow the range but are earlier.
         has_conflicting_stamps: bool,
     },
-    /// The clock has shown this time more than once, or may have passed it only because it was wrong.
+    /// The writer's wall clock has shown the target time more than once, or may have passed that time only because the
+    /// clock was wrong.
     Ambiguous(Vec<LogRangeForTime>),
 }
 
@@ -227,7 +228,8 @@ fn clock_readings(stamps: impl IntoIterator<Item = ClockStamp>) -> Vec<(Interval
 mod tests {
     use super::*;
 
-    /// Whether a time can be located in a log with these clock readings, which are given as (epoch, seconds).
+    /// Whether `time_s` can be located in a log with the clock readings `stamps`, each given as (volume epoch,
+    /// seconds).
     fn is_time_found(stamps: &[(u64, i64)], time_s: i64) -> bool {
         let stamps = (1..).zip(stamps).map(|(lsn, (epoch, time_s))| ClockStamp {
             lsn: Lsn::new(lsn),

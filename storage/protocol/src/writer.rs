@@ -45,10 +45,10 @@ const IMMEDIATE_SEND_BYTES: usize = 64 * 1024;
 /// sent, but never when they count as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendPacing {
-    /// Send one batch at a time, to the write quorum that acknowledged the previous batch first.
+    /// Send one batch at a time, and only to the write quorum that was the first to acknowledge the previous batch.
     FastestQuorum,
-    /// Send up to this many batches at a time, to every segment. This suits nodes whose network latency exceeds the
-    /// time of a flush.
+    /// Keep up to this many batches in flight to every segment. This suits nodes whose network latency exceeds the
+    /// duration of a flush.
     Pipelined(usize),
     /// Send each batch that has gone to only some of the segments to the other segments too.
     RemainingSegments,
@@ -74,8 +74,8 @@ pub struct WriterStart {
     /// The maximum number of LSNs that the writer may allocate beyond the durable end of the log. It must be the limit
     /// with which the volume was created (see `LSN_ALLOCATION_LIMIT`).
     pub lsn_allocation_limit: u64,
-    /// The limit on bytes of records above VDL, at least `MIN_UNACKED_BYTES`. No node can free those records, so the
-    /// logs must fit them and still have space for a recovery's copies.
+    /// The limit on bytes of records above VDL, at least `MIN_UNACKED_BYTES`. No node can free those records, so each
+    /// node's log must be large enough for them plus the records that a recovery copies.
     pub max_unacked_bytes: u64,
     /// The maximum number of bytes of records that are retained for slower segments after a write quorum has
     /// acknowledged them.
@@ -87,7 +87,7 @@ pub struct WriterStart {
 pub struct GroupStart {
     /// The group's segments and quorums.
     pub membership: Arc<Membership>,
-    /// The group's last record at or below the recovered VDL.
+    /// The LSN of the group's last record at or below the recovered VDL.
     pub tail_lsn: Lsn,
 }
 
@@ -138,7 +138,8 @@ pub enum WriterEvent {
     StaleMembership(Address),
     /// The segment cannot serve requests and needs attention. Nothing is sent to it until `on_connected`.
     SegmentFailed(Address, RejectReason),
-    /// The segment reported something impossible: an SCL above everything written, or that valid records are invalid.
+    /// The segment reported something impossible: an SCL above the last record written, or that valid records are
+    /// invalid.
     ImpossibleReport(Address),
 }
 
@@ -161,7 +162,8 @@ pub struct WriterCore {
     lsn_allocation_limit: u64,
     max_unacked_bytes: u64,
     max_straggler_bytes: u64,
-    /// The last record appended, or the recovered VDL. The next record follows it in the volume.
+    /// The LSN of the last record appended, or the recovered VDL if there is none yet. The next record links to it as
+    /// its predecessor in the volume.
     last_lsn: Lsn,
     next_lsn: Lsn,
     vcl: Lsn,
@@ -362,8 +364,8 @@ impl WriterCore {
         self.vdl > before
     }
 
-    /// Reports that a connection to a segment is established. The writer first queries its positions, then brings it up
-    /// to date.
+    /// Reports that a connection to a segment is established. The writer first queries the segment's epochs and SCL,
+    /// then brings the segment up to date.
     pub fn on_connected(&mut self, to: Address) {
         if let Some(group) = self.activate_group(to.pg) {
             group.on_connected(to.segment);
@@ -519,14 +521,14 @@ impl WriterCore {
         self.activate_group(pg).expect("the group exists").change_membership(membership);
     }
 
-    /// Starts a repair that is already in the metadata store. It supersedes a change in progress, and takes effect once
-    /// a read quorum of the previous membership has it (README, rule 20).
+    /// Starts a repair whose membership is already in the metadata store. The repair supersedes any change in progress,
+    /// and takes effect once a read quorum of the previous membership has stored the new one (README, rule 20).
     pub(crate) fn repair_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.activate_group(pg).expect("the group exists").repair_membership(membership);
     }
 
-    /// Replaces a group's membership outright. Only allowed before anything was sent. The segments must be connected
-    /// again.
+    /// Replaces a group's membership at once, without a membership change. This is only allowed before the writer has
+    /// sent anything. The segments must then be reported as connected again.
     pub(crate) fn reset_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.groups[pg.get() as usize].reset_membership(membership);
     }

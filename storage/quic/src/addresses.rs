@@ -40,7 +40,7 @@ impl fmt::Display for NodeAddress {
 }
 
 /// Looks up the addresses of nodes. It is polled while there is no connection to a node, because a restarted node
-/// listens on a new address. May block.
+/// listens on a new address. A lookup may block.
 pub trait AddressDirectory: Send + Sync {
     /// Returns the node's address, or `None` if it is not known yet.
     fn address(&self, node: NodeId) -> Option<NodeAddress>;
@@ -90,7 +90,7 @@ impl Resolver {
 mod tests {
     use super::*;
 
-    /// An address directory whose lookups block until the test receives them.
+    /// An address directory for tests. Each lookup blocks until the test receives it from the channel.
     struct SlowDirectory(mpsc::SyncSender<u16>);
 
     impl AddressDirectory for SlowDirectory {

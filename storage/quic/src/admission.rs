@@ -16,14 +16,14 @@ pub struct MemberAllowlist(Arc<AllowlistState>);
 
 #[derive(Debug, Default)]
 struct AllowlistState {
-    /// The fingerprints, and the thread that refreshes them.
+    /// The certificate fingerprints of the allowed members, and the thread that refreshes them.
     list: RwLock<Option<(BTreeSet<String>, Thread)>>,
     version: AtomicU64,
 }
 
 impl MemberAllowlist {
-    /// Replaces the list. Connections of members that are not on it are closed. `refresher` is unparked when an
-    /// unlisted certificate is presented, because its owner may have just joined.
+    /// Replaces the allowlist. Connections of members that are not on it are closed. The `refresher` thread is unparked
+    /// when an unlisted certificate is presented, because the certificate's owner may have just joined the cluster.
     pub fn set(&self, fingerprints: BTreeSet<String>, refresher: Thread) {
         let mut list = self.0.list.write();
         if list.as_ref().is_none_or(|(before, _)| *before != fingerprints) {

@@ -10,7 +10,8 @@ use redoubt_protocol::{
     Append, BatchSummary, CompressedAppend, DecodeError, Message, NodeId, RecordBatch, SharedBytes,
 };
 
-/// The size of the cache of compressed batches, which are kept for segments that are sent the same batch later.
+/// The size of the cache of compressed batches. A batch is cached so that it need not be compressed again when it is
+/// later sent to another segment.
 const CACHE_BYTES: usize = 16 << 20;
 /// The size limit of the cache of compressed batches while the writer may still need to send the oldest cached batch.
 /// Otherwise the lower [`CACHE_BYTES`] applies. If a segment lags by more than this, its batches are compressed again.

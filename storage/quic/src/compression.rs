@@ -9,13 +9,13 @@ use crate::error::LinkError;
 
 /// The value in a frame header's message kind field that marks a compressed frame.
 const COMPRESSED_KIND: u8 = 0xff;
-/// The size of a compressed frame's header plus the length of the inner frame.
+/// The size of a compressed frame's prefix: the frame header, plus the field that holds the inner frame's length.
 const COMPRESSED_HEADER_BYTES: usize = FRAME_HEADER_BYTES + 4;
 /// Frames longer than this are sent uncompressed.
 const MAX_COMPRESSIBLE_BYTES: usize = 4 << 20;
 
-/// Appends the message as a compressed frame, if it carries pages or missed records and shrinks by at least an eighth.
-/// Returns whether it did.
+/// Appends the message as a compressed frame, if it carries pages or records that a segment has missed, and compression
+/// shrinks it by at least an eighth. Returns whether the frame was appended.
 pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
     let is_whole_page = matches!(message, Message::PageReply(reply) if reply.image.len() == PAGE_BYTES);
     if !is_whole_page && !matches!(message, Message::RangeReply(_) | Message::GapFill(_)) {

@@ -10,13 +10,14 @@ use crate::congestion::{MAX_UNACKED_PACKETS, MinWindowCubicFactory};
 
 /// A connection is closed when nothing has been received on it for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The interval of keep-alive packets on an otherwise idle connection, so that silence means failure.
+/// The interval of keep-alive packets on an otherwise idle connection. They ensure that a silent connection is a failed
+/// one.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The round-trip time assumed until one has been measured. A member that is still starting misses the first packets,
 /// and with QUIC's default of 333 ms they would be retransmitted only after one and three seconds.
 const INITIAL_RTT: Duration = Duration::from_millis(20);
-/// A stream's flow control window. More data would only wait in the receiver's memory, and less would leave a fast
-/// network idle.
+/// A stream's flow control window. With a larger window, the extra data would only wait in the receiver's memory. A
+/// smaller one would leave a fast network idle.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// How many later packets may overtake a packet before it counts as lost. Reordering is common because a writer's
 /// threads send concurrently.
@@ -27,8 +28,8 @@ const MAX_DATAGRAM_BYTES: u16 = 16_000;
 
 /// The number of streams per connection.
 const STREAMS_PER_CONNECTION: u32 = crate::link::StreamKind::ALL.len() as u32;
-/// The maximum delay of an acknowledgement. A lost final packet is retransmitted only after this time. Loopback loses
-/// no packets, so it keeps QUIC's default of 25 ms.
+/// The maximum delay of an acknowledgement. If the last packet of a burst is lost, it is retransmitted only after this
+/// time. Loopback connections lose no packets, so they keep QUIC's default of 25 ms.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(2);
 
 /// Returns the transport configuration for a peer. Loopback starts with the largest datagrams, and other paths use MTU

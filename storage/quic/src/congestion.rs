@@ -8,8 +8,8 @@ use std::time::Instant;
 use quinn_proto::RttEstimator;
 use quinn_proto::congestion::{Controller, ControllerFactory, Cubic, CubicConfig};
 
-/// The number of packets that QUIC may receive before it must acknowledge them. Usually a response carries the
-/// acknowledgement earlier.
+/// The number of packets that QUIC may receive before it must acknowledge them. Usually the acknowledgement is sent
+/// earlier, together with a response.
 pub(crate) const MAX_UNACKED_PACKETS: u32 = 14;
 /// The minimum congestion window. It is larger than `MAX_UNACKED_PACKETS` packets of the largest size. A smaller window
 /// could fill before the receiver has to acknowledge, so the sender would wait for a delayed acknowledgement each time.

@@ -134,7 +134,8 @@ mod tests {
         }
     }
 
-    /// No packet is sent and no timer expires in this test, so only the new address can end the first attempt.
+    /// Tests that an address change ends a connection attempt. No packet is sent and no timer expires in this test, so
+    /// nothing else can end the first attempt.
     #[test]
     fn connection_attempt_is_abandoned_when_the_address_changes() {
         let home = tempfile::tempdir().expect("a temporary directory");

@@ -29,7 +29,7 @@ pub(crate) struct Endpoint {
     server_config: ServerConfig,
     local_name: MemberName,
     allowlist: MemberAllowlist,
-    /// The allowlist's version when the idle connections were last checked.
+    /// The version of the member allowlist against which the idle connections were last checked.
     allowlist_version: u64,
     incarnation: u64,
     /// The connections, keyed by an ID that is never reused.

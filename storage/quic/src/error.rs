@@ -32,7 +32,7 @@ pub enum QuicError {
     Io(#[from] io::Error),
 }
 
-/// The reason why a connection ended. The member that initiated it reconnects.
+/// The reason why a connection ended. The member that had opened the connection then reconnects.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
     #[error(transparent)]

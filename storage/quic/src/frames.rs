@@ -9,8 +9,8 @@ use crate::batch_compression::decompress_append;
 use crate::compression::{compress, decompress, with_uncompressed_pages};
 use crate::error::LinkError;
 
-/// The size below which records and images are copied into the buffer after their frame's header. For short data, that
-/// is cheaper than a separate chunk.
+/// The size below which records and images are copied into the frame writer's buffer, after their frame's header. For
+/// short data, copying is cheaper than queuing a separate chunk.
 const COPY_THRESHOLD_BYTES: usize = 4096;
 /// The maximum number of bytes queued while a stream's window is full. Further messages are dropped, and the protocol's
 /// state machines retry.

@@ -35,7 +35,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// One of a connection's three streams, identified by the traffic that it carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamKind {
-    /// The stream for all requests that change state, in order, and their responses.
+    /// The stream for all requests that change a node's state, in order, and for their responses.
     StateChanges,
     /// The stream for single-page reads and their responses.
     PageReads,
@@ -54,7 +54,8 @@ impl StreamKind {
 
 /// The state of a connection's setup.
 pub(crate) enum LinkSetupState {
-    /// This member is connecting to a node, and expects a specific run (incarnation) of it.
+    /// This member is connecting to a node, and expects to reach a specific incarnation (one run of the node's
+    /// process).
     Connecting {
         local_name: MemberName,
         peer_name: MemberName,
@@ -79,7 +80,7 @@ pub(crate) enum LinkEvent {
 pub(crate) struct Link {
     pub(crate) handle: ConnectionHandle,
     pub(crate) connection: Connection,
-    /// Whether anything has happened since the connection was last polled for datagrams.
+    /// Whether anything has happened on the connection since it was last polled for datagrams to send.
     pub(crate) needs_poll: bool,
     /// The time at which the connection's earliest timer expires.
     pub(crate) deadline: Option<Instant>,
@@ -89,7 +90,8 @@ pub(crate) struct Link {
     /// The version of the member allowlist against which the connection was last checked.
     allowlist_version: u64,
     streams: [Stream; StreamKind::ALL.len()],
-    /// The stream used for multi-page reads. Nodes of release 0.3.0 or earlier have no third stream.
+    /// The stream used for multi-page reads. It depends on the peer, because nodes of release 0.3.0 or earlier have no
+    /// separate stream for them.
     pub(crate) range_read_stream: StreamKind,
     pub(crate) supports_page_parts: bool,
     pub(crate) supports_copy_reports: bool,
@@ -230,8 +232,8 @@ impl Link {
         Ok(())
     }
 
-    /// Closes the connection if the peer is not, or is no longer, a cluster member, regardless of which side initiated
-    /// it.
+    /// Closes the connection if the peer is not, or is no longer, a cluster member. It does not matter which side
+    /// opened the connection.
     pub(crate) fn close_if_not_member(&mut self, admitted: &MemberAllowlist) {
         let version = admitted.version();
         if version != self.allowlist_version && self.is_open() {

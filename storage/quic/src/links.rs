@@ -1,5 +1,5 @@
-//! The set of a socket's connections. Each poll examines only the *active* ones, so that idle peers add no cost to a
-//! commit.
+//! The set of QUIC connections on one socket. Each poll examines only the *active* connections, so that idle peers add
+//! no cost to a commit.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ impl Links {
             .map(|link| &**link)
     }
 
-    /// Returns a connection for modification, and marks it active.
+    /// Returns the connection with this ID for modification, and moves it from the idle to the active connections.
     pub(crate) fn get_mut(&mut self, origin: SenderId) -> Option<&mut Link> {
         let place = self.active_index(origin);
         if let Err(at) = place {

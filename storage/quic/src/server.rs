@@ -30,7 +30,7 @@ use crate::tls::{Identity, MemberName};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of pages in outstanding reads on one stream of a member's connection.
 const MAX_PENDING_READ_PAGES: u32 = 1024;
-/// The number of bytes read from a stream before checking again whether there is capacity for more.
+/// The number of bytes read from a stream before checking again whether there is room to queue more messages.
 const READ_BYTES: usize = 16 << 10;
 
 /// The network server of a storage node while it is starting. It opens a socket for each shard.
@@ -197,7 +197,7 @@ impl Outbound for ShardServer {
 }
 
 impl ShardNetwork {
-    /// Sends the datagrams that are ready, and returns the time of the next deadline.
+    /// Sends the datagrams that are ready, and returns the time at which the next timer or poll is due.
     fn transmit(&mut self) -> Instant {
         let latest =
             self.peers.iter().filter_map(NodeConnector::deadline).fold(self.next_poll_at, Instant::min);

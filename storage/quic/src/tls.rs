@@ -141,8 +141,8 @@ fn file_path(directory: &Path, name: &str, kind: &str) -> PathBuf {
     directory.join(format!("{name}.{kind}"))
 }
 
-/// Atomically replaces the content of a certificate file or its backup. A failure is only logged, because the other of
-/// the two still has the data.
+/// Atomically replaces the content of a certificate file or of its backup copy. A failure is only logged, because the
+/// other copy still has the data.
 fn replace_file(path: &Path, text: &str) {
     let draft = path.with_added_extension(format!("{:x}", std::process::id()));
     let _left_by_a_crash = fs::remove_file(&draft);
@@ -223,7 +223,7 @@ impl Identity {
         Self { allowlist, ..self }
     }
 
-    /// Returns the allowlist. Code that opens TCP connections must check them against it itself.
+    /// Returns the member allowlist. Code that opens TCP connections must check the peer against this list itself.
     pub fn allowlist(&self) -> &MemberAllowlist {
         &self.allowlist
     }
@@ -297,7 +297,7 @@ pub(crate) fn peer_chain(connection: &quinn_proto::Connection) -> Vec<Certificat
     identity.and_then(|identity| identity.downcast().ok()).map_or_else(Vec::new, |chain| *chain)
 }
 
-/// Returns the newest connection version that both ends support.
+/// Returns the newest version of the connection protocol that both ends support.
 pub(crate) fn negotiated_version(connection: &quinn_proto::Connection) -> u8 {
     let agreed = connection.crypto_session().handshake_data();
     let agreed =
@@ -305,7 +305,7 @@ pub(crate) fn negotiated_version(connection: &quinn_proto::Connection) -> u8 {
     agreed.and_then(|agreed| agreed.protocol?.last()?.checked_sub(b'0')).unwrap_or(0)
 }
 
-/// Whether a verified certificate chain belongs to this member.
+/// Whether a verified certificate chain was issued to the member with the given name.
 pub fn is_issued_to(chain: &[CertificateDer<'_>], name: MemberName) -> bool {
     let Some(certificate) = chain.first() else { return false };
     let text = name.to_string();

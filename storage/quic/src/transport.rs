@@ -33,12 +33,13 @@ use crate::tls::Identity;
 /// The maximum number of record bytes that the transport takes from the volume's outgoing queue at once, counting every
 /// copy.
 const MAX_DRAIN_BYTES: usize = 4 << 20;
-/// The maximum number of bytes that a sending thread compresses itself. That takes about as long as waking the
-/// compression thread.
+/// The maximum number of bytes that a sending thread compresses itself. Compressing this much takes about as long as
+/// waking the compression thread.
 const INLINE_COMPRESSION_BYTES: usize = 32 << 10;
 /// The maximum number of messages queued for one node while it is not connected.
 const MAX_QUEUED_MESSAGES: usize = 16 * 1024;
-/// How often the writer sends a changed VDL and read floor to the nodes, and checks whether it has been fenced.
+/// How often the writer sends the volume durable LSN (VDL) and the read floor to the storage nodes if they have
+/// changed, and checks whether it has been fenced.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of ticks after which requests that have made no progress are resent.
 const TICKS_PER_RESEND: u32 = 4;
@@ -48,7 +49,8 @@ const SLOW_SEGMENT_SEND_INTERVAL: Duration = Duration::from_millis(10);
 /// The minimum round-trip time at which several batches are kept in flight to a node. Nearer nodes get one batch at a
 /// time.
 const PIPELINING_MIN_RTT: Duration = Duration::from_micros(400);
-/// The minimum average interval between batches when several are kept in flight. It is about the duration of a flush.
+/// The minimum average interval between record batches when several are kept in flight. It is about the duration of a
+/// storage node's disk flush.
 const MIN_BATCH_INTERVAL: Duration = Duration::from_micros(125);
 /// The maximum number of batches sent to a node per round trip.
 const MAX_BATCHES_IN_FLIGHT: usize = 16;
@@ -228,8 +230,8 @@ impl TransportShared {
         self.receive_thread_waker.wake();
     }
 
-    /// Sends the messages that `queue` adds. If sending sets a timer that expires before the receive thread's next
-    /// wakeup, that thread is woken.
+    /// Sends the messages that the `queue` closure adds. If sending sets a QUIC timer that expires before the receive
+    /// thread's next wakeup, that thread is woken.
     fn transmit(&self, pack_bytes: usize, queue: impl FnOnce(&mut MutexGuard<'_, Connections>)) {
         OUTGOING_DATAGRAMS.with_borrow_mut(|outgoing| {
             let mut connections = self.connections.lock();
@@ -246,8 +248,8 @@ impl TransportShared {
         });
     }
 
-    /// Takes the pending outgoing messages from the volume, and compresses up to `pack_bytes` of their batches. The
-    /// compression thread handles any remainder.
+    /// Takes the pending outgoing messages from the volume, and compresses up to `pack_bytes` bytes of their record
+    /// batches on this thread. The compression thread compresses the remaining batches.
     fn drain_and_compress(&self, connections: &mut MutexGuard<'_, Connections>, mut pack_bytes: usize) {
         while connections.compressor.is_some() {
             if let Some(batch) = connections.compression_queue.next_batch_to_compress() {
@@ -265,7 +267,7 @@ impl TransportShared {
         }
     }
 
-    /// Takes outgoing batches from the volume for the connections that are not blocked.
+    /// Takes outgoing record batches from the volume, for the connections that are not blocked by flow control.
     fn drain_volume(&self, connections: &mut Connections, pace: SendPacing) {
         let mut loaded = std::mem::take(&mut connections.drained_messages);
         let Connections { nodes, endpoint, .. } = &*connections;
@@ -305,8 +307,8 @@ impl TransportShared {
     }
 }
 
-/// Compresses the batch that queued messages are waiting for, unless another thread is doing so, and then queues them
-/// for sending. The lock is released while compressing.
+/// Compresses the batch that queued messages are waiting for, unless another thread is doing so, and then queues those
+/// messages for sending. The lock on the connections is released while compressing.
 fn compress_next_batch(connections: &mut MutexGuard<'_, Connections>) {
     let Some(batch) = connections.compression_queue.next_batch_to_compress().cloned() else { return };
     let Some(mut packer) = connections.compressor.take() else { return };
@@ -326,7 +328,7 @@ impl Connections {
         }
     }
 
-    /// Queues a message for a node. Reads overtake batches that are being compressed.
+    /// Queues a message for a node. Page read requests skip ahead of record batches that are still being compressed.
     fn queue_message(&mut self, node: NodeId, message: Message) {
         if matches!(message, Message::ReadPage(_) | Message::ReadRange(_)) {
             self.queue_ready_message(node, message);

@@ -40,7 +40,8 @@ pub struct Config<'a> {
     pub request_timeout: Duration,
 }
 
-/// A client for one bucket. Clones share the connections and the upload settings learned for the store.
+/// A client for one bucket. Clones share the connections, and the upload settings that were found to work with the
+/// object store.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,

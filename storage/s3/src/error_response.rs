@@ -14,8 +14,8 @@ use object_store::{ClientOptions, Error};
 
 /// The prefix of `object_store`'s description of an error response. The status and the body follow it.
 const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
-/// The prefix of `object_store`'s description of a key that a successful DeleteObjects request failed to delete. The
-/// text ends with the error code.
+/// The prefix of the text with which `object_store` describes a key that was not deleted although the DeleteObjects
+/// request succeeded. The text ends with the error code.
 const DELETE_ERROR_PREFIX: &str = "DeleteObjects request failed for key ";
 
 pub(crate) struct S3ErrorResponse {

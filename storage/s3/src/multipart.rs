@@ -7,7 +7,8 @@ use tokio::runtime::Handle;
 
 use crate::client::{Client, RequestOptions};
 
-/// A multipart upload. The object appears when it is completed, and dropping it before that aborts the upload.
+/// A multipart upload. The object appears when the upload is completed. Dropping this value before then aborts the
+/// upload.
 pub struct MultipartUploader {
     client: Client,
     path: Path,

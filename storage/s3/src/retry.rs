@@ -30,8 +30,8 @@ pub(crate) struct Backoff {
 }
 
 impl Client {
-    /// Returns a copy of the client for one job, which retries requests until one has been failing for `timeout`.
-    /// `on_failure` is called when a request first has to wait.
+    /// Returns a copy of the client for one job. The copy retries requests until one of them has been failing for
+    /// `timeout`. `on_failure` is called when a request first has to wait for a retry.
     pub fn with_retry_timeout(
         &self,
         timeout: Duration,

@@ -1,4 +1,4 @@
-//! Uploads, which adapt their checksum and timeout settings to the bucket and the link after failures.
+//! Uploads. After a failure, the checksum and timeout settings are adapted to suit the bucket and the network link.
 
 use std::time::Instant;
 
@@ -10,8 +10,8 @@ use crate::client::{Client, RequestOptions};
 use crate::error_response::{S3ErrorResponse, http_status};
 use crate::retry::transport_error;
 
-/// The size up to which an upload always uses the normal timeout, which is enough on any link. A small upload therefore
-/// never waits long for a hung store.
+/// The size up to which an upload always uses the normal timeout rather than a raised one. The normal timeout is enough
+/// for such an upload on any link, so a small upload never waits long for a hung store.
 const SMALL_UPLOAD_BYTES: usize = 16 << 10;
 const MAX_TIMEOUT_DOUBLINGS: u32 = 6;
 
@@ -24,7 +24,7 @@ pub(crate) struct UploadTuning {
 
 impl Client {
     /// Writes a whole object. Retrying is left to the caller, because whether [`Client::with_retries`] is safe depends
-    /// on the mode.
+    /// on the put mode (conditional or not).
     ///
     /// # Errors
     /// Any error from the store.

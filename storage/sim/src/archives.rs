@@ -19,7 +19,7 @@ use crate::run::SimBugs;
 
 const FAULTS_END_MS: u64 = 2000;
 const END_MS: u64 = 4000;
-/// The number of LSNs that a recovery truncates. It is more than a writer appends in a run.
+/// The number of LSNs that a recovery truncates. It exceeds the number that a writer appends in a whole run.
 const TRUNCATED_LSNS: u64 = 10_000;
 const MAX_CLUSTERS: usize = 5;
 
@@ -36,7 +36,8 @@ struct Cluster {
     folder: Option<u64>,
 }
 
-/// An archived log object. It exists in the store only if the store contains its key.
+/// An archived log object. The model remembers it, but it counts as stored only while the simulated object store
+/// contains its key.
 struct Object {
     key: String,
     folder: u64,

@@ -7,8 +7,8 @@ use redoubt_protocol::{Address, GapRequest, Message, RequestId, SegmentId, Statu
 use crate::party::Endpoint;
 use crate::world::{Event, World};
 
-/// How long the cluster may take to converge after the faults stop. A run that is a hundred times slower gets ten times
-/// as long.
+/// How long the cluster may take to converge after the faults stop. A run whose links and disks are a hundred times
+/// slower gets ten times as long.
 const CONVERGENCE_TIMEOUT_US: u64 = 20_000_000;
 
 impl World {

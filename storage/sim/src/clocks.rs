@@ -18,9 +18,10 @@ const START_US: i64 = 1 << 50;
 pub enum ClockBug {
     /// The archiver does not record clock jumps.
     JumpsNotRecorded,
-    /// A restore stops at the first commit with a later timestamp, wherever it is in the log.
+    /// A point-in-time restore stops at the first commit whose timestamp is after the target time, wherever that commit
+    /// is in the log.
     StopAtFirstLaterCommit,
-    /// A restore to an ambiguous time uses the first of the matching positions.
+    /// A restore to an ambiguous time, which matches several log positions, uses the first of them.
     FirstAmbiguousMatchUsed,
     /// An age is computed as the difference of two wall clock readings.
     AgeFromWallClock,

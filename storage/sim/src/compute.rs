@@ -59,10 +59,10 @@ pub struct Compute {
     pub tick_us: u64,
     recovery: RecoveryCore,
     has_recovery_decided: bool,
-    /// Whether the writer sends only to the fastest write quorum of segments between ticks, as it does over a network.
-    /// Otherwise it always sends to all segments.
+    /// Whether, between ticks, the writer sends only to the fastest write quorum of segments, as a real writer does
+    /// over a network. Otherwise it always sends to all segments.
     pub sends_to_quorum_first: bool,
-    /// Whether a tick has occurred since the writer last sent.
+    /// Whether a tick has occurred since the writer last sent its pending messages.
     pub has_ticked: bool,
     /// The send window of the connection to each segment.
     pub send_windows: BTreeMap<Address, SendWindow>,

@@ -166,8 +166,8 @@ impl World {
         self.host_states[host].host.storage.inject_fault(name, fault);
     }
 
-    /// Returns the maximum number of single-node hosts whose disks may be damaged in one run. The volume must survive
-    /// that many and keep working.
+    /// Returns the maximum number of single-node hosts whose disks may be damaged in one run. The volume must keep
+    /// working with that many damaged hosts.
     fn max_damaged_hosts(&self) -> usize {
         (self.plan.copies.count() - 1) / 2
     }

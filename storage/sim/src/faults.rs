@@ -23,8 +23,8 @@ macro_rules! faults {
                 match self { $(Fault::$name => $word,)* }
             }
 
-            /// Returns the mean interval between two faults of this kind at full strength, in milliseconds of virtual
-            /// time. It is zero for faults that affect individual messages.
+            /// Returns the mean interval between two faults of this kind at the highest fault strength, in milliseconds
+            /// of virtual time. It is zero for faults that affect individual messages.
             fn mean_ms(self) -> u64 {
                 match self { $(Fault::$name => $mean,)* }
             }
@@ -85,10 +85,11 @@ pub struct FaultPlan {
     /// `away-for-a-round` test that longer outage, after which the segment gets pages in place of the recycled records
     /// (`storage/protocol/CATCH_UP.md`).
     pub has_small_logs: bool,
-    /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind by
-    /// more than it contains, so their host may be killed while it wraps around.
+    /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind
+    /// each other by more than the log holds, so their host may be killed while the log wraps around.
     pub shares_log: bool,
-    /// Whether a script drives the run. It then has no random faults, one host per node, and several groups.
+    /// Whether a script drives the run. A scripted run has no random faults, one host per node, and several protection
+    /// groups.
     pub is_scripted: bool,
     /// Whether nodes 3 to 5 have tail (log-only) segments. Each node then has its own host.
     pub has_tail_segments: bool,
@@ -162,8 +163,8 @@ impl FaultPlan {
         }
     }
 
-    /// Returns a plan in which all nodes share one small log, with sector corruption in addition to the usual faults of
-    /// such seeds.
+    /// Returns a fault plan in which all nodes share one small log. It draws from the faults in `SHARED_LOG_FAULTS`,
+    /// plus sector corruption.
     pub fn with_shared_log(seed: u64, without: &[Fault]) -> FaultPlan {
         let mut rng = Rng::new(seed, 1);
         let drawn =
@@ -172,7 +173,8 @@ impl FaultPlan {
         FaultPlan { strength, has_small_logs: true, shares_log: true, ..Self::from_seed(seed, without) }
     }
 
-    /// Returns a plan without random faults, for a script. Half of the seeds have small logs.
+    /// Returns a fault plan without random faults, for a scripted scenario. With half of the seeds, the nodes have
+    /// small logs.
     pub fn scripted(seed: u64) -> FaultPlan {
         let has_small_logs = Rng::new(seed, 1).chance_permille(500);
         FaultPlan {

@@ -53,8 +53,8 @@ struct World {
     wipes_disks: bool,
     /// A scripted step that runs at each tick in place of random faults, until it finishes.
     scripted_start: Option<fn(&mut World)>,
-    /// Until this tick, writers add protection groups more often, while a recovering process is frozen and so misses
-    /// those changes.
+    /// Until this tick, writers add protection groups more often. A recovering process is frozen meanwhile, and so
+    /// misses those changes.
     fast_growth_until: u64,
     /// Every segment that has been in a writer's membership.
     used_segments: BTreeSet<SegmentId>,
@@ -266,9 +266,9 @@ impl World {
         .then(|| (self.now + self.rng.next_between(longest / 3, longest), self.store.backup()))
     }
 
-    /// A scripted start for some seeds. Two spare nodes become active while a zone is down. As soon as a protection
-    /// group has been added, those spares and another zone go down instead, and the metadata store is rolled back to
-    /// before all this.
+    /// A scripted opening that some seeds use. Two spare nodes become active while a zone is down. As soon as a
+    /// protection group has been added, the zone returns and those spares and another zone go down. The metadata store
+    /// is then rolled back to its state before all this.
     fn grow_onto_spares_then_roll_back(&mut self) {
         let has_grown = self.last_growth_tick > 0;
         for (at, node) in self.nodes.iter_mut().enumerate() {

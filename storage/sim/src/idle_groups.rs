@@ -7,7 +7,7 @@ use redoubt_page::{PageId, PgId};
 use crate::party::Endpoint;
 use crate::world::World;
 
-/// Enough time for the read floor to reach the VDL, and for the segments to confirm it.
+/// A time that is long enough for the read floor to reach the VDL, and for the segments to confirm the new floor.
 const SETTLE_US: u64 = 1_000_000;
 
 impl World {

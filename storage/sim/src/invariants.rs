@@ -65,7 +65,7 @@ impl ReportedState {
 /// The ground truth of a run, against which all invariants are checked.
 #[derive(Debug, Default)]
 pub struct GroundTruth {
-    /// The VDL that each recovery chose first, when it had the fewest segment reports.
+    /// The VDL that each recovery chose at first, before further segment reports arrived.
     first_recovery_vdls: BTreeMap<VolumeEpoch, Lsn>,
     /// Every record that was ever assigned an LSN.
     written_records: BTreeMap<Lsn, WrittenRecord>,
@@ -82,7 +82,7 @@ pub struct GroundTruth {
     /// The VDL and truncation history with which each epoch opened the volume.
     opened_by_epoch: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
     reported_states: BTreeMap<SegmentId, ReportedState>,
-    /// Segments whose disk was damaged. They may have lost what they reported earlier.
+    /// Segments whose disk was damaged. They may have lost records that they reported earlier.
     damaged_segments: BTreeSet<SegmentId>,
     /// Segments that have left their protection groups. They may have dropped records that they reported earlier.
     retired_segments: BTreeSet<SegmentId>,
@@ -195,7 +195,8 @@ impl GroundTruth {
         mine.find(|lsn| self.survives_in_history(history, **lsn)).copied().unwrap_or(Lsn::ZERO)
     }
 
-    /// Whether a record is part of the volume that has this truncation history, that is, no recovery has truncated it.
+    /// Whether a record belongs to the volume under the given truncation history, that is, whether no recovery has
+    /// truncated it.
     fn survives_in_history(&self, history: &TruncationHistory, lsn: Lsn) -> bool {
         !history.is_truncated(lsn) && self.written_records[&lsn].epoch <= history.epoch()
     }
@@ -212,7 +213,7 @@ impl GroundTruth {
         self.damaged_segments.insert(segment);
     }
 
-    /// Records that a membership without this segment is in use.
+    /// Records that a protection group membership that no longer includes this segment is in use.
     pub fn mark_retired(&mut self, segment: SegmentId) {
         self.retired_segments.insert(segment);
     }

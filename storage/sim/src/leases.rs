@@ -23,13 +23,15 @@ const SEGMENT_COUNT: usize = 6;
 const WRITE_QUORUM: usize = 4;
 /// The end of the first of a run's four phases, in which anything may fail.
 const FAULTS_END_MS: u64 = 6000;
-/// The end of the second phase, which has no faults. From then on, one writer must serve without interruption.
+/// The time at which the run's second phase, which has no faults, ends. From then on, one writer must serve without
+/// interruption.
 const HEALING_END_MS: u64 = 8000;
 /// The end of the metadata store's faults in the run's third phase. There are then no faults until
 /// `PARTITION_START_MS`.
 const STORE_FAULTS_END_MS: u64 = 9000;
 const PARTITION_START_MS: u64 = 10_000;
-/// The end of the fourth phase, in which the routers are cut off from each other.
+/// The time at which the run ends. It is also the end of the fourth phase, in which the routers are cut off from each
+/// other.
 const END_MS: u64 = 11_000;
 
 #[derive(Default)]

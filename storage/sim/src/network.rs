@@ -85,8 +85,8 @@ impl Network {
         (Some(first), again.then(|| self.latency()))
     }
 
-    /// Returns how long a copy of records or pages takes to cross a slow link, including the wait behind earlier
-    /// copies. A writer's batches are exempt, because they have their own limit.
+    /// Returns how long a transfer of records or pages takes to cross a slow link, including the wait behind earlier
+    /// transfers. A writer's batches are not delayed, because they have their own limit.
     pub fn transfer_delay_us(&mut self, from: Endpoint, to: Endpoint, message: &Message, now_us: u64) -> u64 {
         if self.slowdown == 1 || !is_bulk(message) || matches!(message, Message::Append(_)) {
             return 0;

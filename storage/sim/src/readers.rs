@@ -17,7 +17,7 @@ const STEP_COUNT: u64 = 3000;
 const TIMEOUT_MS: u64 = 400;
 const MAX_LAG_BYTES: u64 = 8000;
 
-/// A frame of the redo stream: encoded records, and the VDL at which the frame claims that they end.
+/// A frame of the redo stream that a reader receives: encoded records, and the VDL at which they are said to end.
 type Frame = (Vec<u8>, Lsn);
 
 struct Reader {
@@ -39,7 +39,7 @@ struct Log {
     vdl: Lsn,
     read_floor: Lsn,
     barriers: BTreeSet<Lsn>,
-    /// The LSN of each vacuum record, with the oldest snapshot whose rows it preserves.
+    /// Maps the LSN of each vacuum record to the LSN of the oldest snapshot whose rows that vacuum preserves.
     vacuum_records: BTreeMap<Lsn, Lsn>,
 }
 

@@ -1,5 +1,5 @@
 //! Seeded random numbers. Each part of a run uses its own stream, so that disabling one kind of fault does not change
-//! the numbers that the others get.
+//! the numbers that the other parts get.
 
 /// A seeded random number generator: SplitMix64 (Steele and others, OOPSLA 2014).
 #[derive(Clone, Debug)]

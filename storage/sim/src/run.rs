@@ -147,8 +147,8 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     }
 }
 
-/// Disables one kind of fault after another, as long as the seed still fails. Returns the faults that can all be
-/// disabled together.
+/// Disables one kind of fault after another, and keeps it disabled if the seed still fails. Returns the faults that can
+/// all be disabled together without hiding the failure.
 pub fn find_unneeded_faults(seed: u64, options: &Options) -> Vec<Fault> {
     let mut without = options.disabled_faults.clone();
     let plan = run(seed, options, Trace::Off).plan;

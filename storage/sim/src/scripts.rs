@@ -17,10 +17,11 @@ pub enum Script {
     /// the next recovery can reach only these three nodes. Then the replacement segments catch up from their peers,
     /// while both sending and receiving hosts are killed.
     WipedWhileTwoLag,
-    /// A writer reaches three nodes of a group, and the next recovery reaches the other three.
+    /// The six nodes of a protection group are partitioned: a writer reaches three of them, and the next recovery
+    /// reaches the other three.
     ThreeThreePartition,
-    /// A writer's quorum in one group depends on a node with a slow disk. The next recovery seals that node while
-    /// records are still being flushed there, along with two nodes that have none of those records. The writer is not
+    /// A writer's quorum in one protection group depends on a node with a slow disk. The next recovery seals that node
+    /// while it is still flushing records, and also seals two nodes that have none of those records. The writer is not
     /// notified.
     SealedWhileSlow,
     /// Two nodes stop receiving a protection group's records, a third pauses, and a fourth loses its disk. The third
@@ -33,27 +34,31 @@ pub enum Script {
     /// A writer sends its batches only to the fastest write quorum of segments, peers cannot gossip, and one node after
     /// another becomes unresponsive.
     FastestSegmentsUnresponsive,
-    /// Another process takes a new epoch while the writer is creating a segment, and no segment learns of that epoch.
+    /// Another process takes a new volume epoch while the writer is creating a replacement segment, and no segment
+    /// learns of that epoch.
     DeposedWhileReplacing,
-    /// A zone and one more node lose their disks, perhaps during a replacement, while two survivors lag and writers change.
+    /// All nodes of a zone and one more node lose their disks, perhaps during a segment replacement. Meanwhile two of
+    /// the surviving nodes lag, and the writer changes.
     ZonePlusOneLost,
     /// Three nodes are given up, and a repair replaces their segments. The metadata store is then rolled back to before
     /// the repair. The three nodes return, possibly with the old writer.
     ThreeAbandonedNodesReturn,
     /// Four nodes are abandoned and then return.
     FourAbandonedNodesReturn,
-    /// Up to three nodes stay down and spares replace them. Then they return and segments are rebalanced onto them.
+    /// Up to three nodes stay down and spares replace them. Then the original nodes return, and segments are rebalanced
+    /// onto them.
     SparesTakeOver,
     /// Links and disks are a hundred times slower. A recovery must copy records to two nodes that were down, and then a
     /// disk is lost.
     SlowLinksAndDisks,
-    /// Two nodes are down while logs wrap around, and most pages stay unchanged. Peers or a recovery must send them the
-    /// changed pages.
+    /// Two nodes are down while the other nodes' logs wrap around, and most pages stay unchanged. Peers or a recovery
+    /// must then send the two nodes the changed pages.
     DownWhileLogsWrap,
-    /// In an idle embedded cluster a segment lags, and its request for a neighbour's next pages is lost.
+    /// In an idle embedded cluster, one segment lags. Its request for the next pages from a neighbouring segment is
+    /// lost.
     EmbeddedRequestLost,
-    /// In an idle embedded cluster a segment lags, and the recovery that relays a neighbour's pages to it dies during
-    /// the transfer.
+    /// In an idle embedded cluster, one segment lags. A recovering process relays a neighbouring segment's pages to it,
+    /// and dies during the transfer.
     EmbeddedDonorGone,
 }
 
@@ -80,7 +85,8 @@ impl Script {
     /// The scripts in which all nodes share one log.
     pub const EMBEDDED_SCRIPTS: [Script; 2] = [Script::EmbeddedRequestLost, Script::EmbeddedDonorGone];
 
-    /// The scripts with twelve hosts. Two thirds of their seeds have tail segments.
+    /// The scripts that use twelve hosts, six of which are spares. With two thirds of the seeds, they have tail
+    /// segments.
     pub const SCRIPTS_WITH_SPARES: [Script; 4] = [
         Script::ZonePlusOneLost,
         Script::ThreeAbandonedNodesReturn,

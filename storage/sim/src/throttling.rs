@@ -28,7 +28,8 @@ const CPU_BUSY_US: u64 = 10_000;
 const ARCHIVE_BUFFER_BYTES: u64 = 64 * MB;
 const ARCHIVE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 * MB).expect("not zero");
 
-/// One phase of the simulation: the conditions for some seconds, and the bounds that must hold under them.
+/// One phase of the throttling simulation: the conditions that apply for a few seconds, and the latency and throughput
+/// bounds that must hold under them.
 #[derive(Clone, Copy)]
 struct Phase {
     name: &'static str,
@@ -44,7 +45,7 @@ struct Phase {
     archive_mb_per_s: u64,
     bulk_writers: usize,
     has_small_commits: bool,
-    /// The total bytes that additional sessions with few writes append in each step.
+    /// The total number of bytes that additional, lightly writing sessions append in each step.
     light_session_bytes: u64,
     /// The maximum allowed 99th percentile of the latency of small commits.
     max_p99_us: u64,

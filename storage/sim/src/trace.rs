@@ -40,8 +40,8 @@ impl Trace {
         !matches!(self, Trace::Off)
     }
 
-    /// Records one event with its time, its actor and its description. `is_major` events are also printed by a file
-    /// trace.
+    /// Records one event with its time, its actor and its description. If the trace goes to a file, events with
+    /// `is_major` set are also printed to standard output.
     pub fn record(&self, now_us: u64, is_major: bool, who: &dyn fmt::Display, what: fmt::Arguments<'_>) {
         let line = || format!("{:>10.3} ms  {who:<10} {what}", now_us as f64 / 1000.0);
         match self {

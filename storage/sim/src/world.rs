@@ -81,7 +81,8 @@ pub(crate) struct HostState {
     pub(crate) is_paused: bool,
     /// Whether part of the host's disk was corrupted, so that the host may never serve again.
     pub(crate) is_damaged: bool,
-    /// The next segment ID at the time when the host's disk was wiped. Its segments with lower IDs are lost.
+    /// The next unassigned segment ID at the time when the host's disk was wiped. The host's segments with lower IDs
+    /// are lost.
     pub(crate) next_segment_id_at_wipe: u64,
     pub(crate) is_disk_full: bool,
     /// Whether the host can no longer be started.

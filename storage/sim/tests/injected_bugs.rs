@@ -1,14 +1,15 @@
-//! Tests that every injected bug is caught by a specific range of seeds. Without this, passing seeds would prove
-//! little.
+//! Tests that every injected bug is caught by a specific range of seeds. Without these tests, a passing seed would
+//! prove little, because the checks might detect nothing.
 
 use std::ops::Range;
 
 use redoubt_protocol::InjectedBug;
 use redoubt_sim::{FlushBug, Options, Script, SimBugs, Trace, run, run_leases, run_readers};
 
-/// The seeds that are tried for each injected bug. They pass without the bug, in `tests/sim/clean.rs`.
+/// The seeds that are tried for each injected bug. `tests/sim/clean.rs` checks that they pass without the bug.
 const SEEDS: Range<u64> = 0..40;
-/// The seeds of each script that are tried for each injected bug. They pass without the bug, in `tests/sim/scripts.rs`.
+/// The seeds with which each script is run for each injected bug. `tests/sim/scripts.rs` checks that they pass without
+/// the bug.
 const SCRIPT_SEEDS: Range<u64> = 0..20;
 
 /// Returns the first seed in the range that fails with the given bugs injected. No seed in these ranges fails without

@@ -6,8 +6,8 @@ use redoubt_error::{PgError, code};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
-/// How long a drained connection keeps reading input. Closing it with unread input would reset it, and routers would
-/// drop its last responses.
+/// How long a connection that is closed by draining keeps reading input. Closing it with unread input would cause a TCP
+/// reset, and routers would then drop its last responses.
 const LINGER_TIME: Duration = Duration::from_secs(5);
 
 impl<S: Transport> Connection<S> {
@@ -74,7 +74,7 @@ impl<S: Transport> Connection<S> {
         }));
     }
 
-    /// Tells the client why its session cannot move, and ends it.
+    /// Tells the client why its session cannot be handed over to the next instance, and ends the session.
     async fn end_unmovable_session(mut self, reason: &'static str) -> HandoverHandle {
         self.handover.record_failure_reason(&self.session, reason);
         self.send_fatal_error(&switchover_error(reason)).await;

@@ -1,4 +1,4 @@
-//! Sends notifications to a listening client in batches. Those that the client has not accepted yet stay in the
+//! Sends notifications to a listening client in batches. Notifications that the client has not accepted yet stay in the
 //! server's queue.
 
 use super::{Connection, MAX_RETAINED_BYTES};
@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use redoubt_session::QueuePosition;
 
 impl<S: Transport> Connection<S> {
-    /// Writes the notifications before `end` to an idle client.
+    /// Sends an idle client the pending notifications that precede queue position `end`.
     pub(super) async fn send_notifications(&mut self, end: QueuePosition) -> PgResult<()> {
         while self.session.deliver_notifications(end, &mut self.output) {
             self.flush().await?;

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of sessions that a report names for each reason. The log names all of them.
+/// The maximum number of sessions that a handover report lists by name for each reason why sessions were not moved. The
+/// server log lists all of them.
 const NAMES_PER_REASON: usize = 10;
 
-/// The outcomes of the sessions of an instance that has stepped down.
+/// A report on which sessions were handed over and which ended when an instance stepped down as the writer.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct HandoverReport {
     /// The number of sessions that the next instance resumed.
@@ -87,8 +88,8 @@ impl HandoverReceiver {
         self.changed.notify_all();
     }
 
-    /// Resumes a handed-over session and counts it in the report. A session that holds advisory locks or listens is
-    /// accepted only while its handover is still the expected one.
+    /// Resumes a handed-over session and counts it in the handover report. A session that holds advisory locks or has
+    /// run LISTEN is accepted only if it belongs to the handover that this instance currently expects.
     pub(crate) fn resume_session(
         &self,
         instance: &Arc<Instance>,

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) struct Route {
-    /// The routers that have forwarded the connection to another machine. Each move of the session can add one.
+    /// The routers that have forwarded the connection to another machine. Each handover of the session can add a
+    /// router.
     pub(super) routers: BTreeSet<u16>,
     pub(super) is_drained: AtomicBool,
 }

@@ -17,8 +17,8 @@ use tokio_util::codec::FramedRead;
 
 const START_TLS_OID: &str = "1.3.6.1.4.1.1466.20037";
 const NO_ATTRIBUTES_OID: &str = "1.1";
-/// The environment variable that names the trusted CA certificates. It is OpenLDAP's, and so also applies to
-/// PostgreSQL.
+/// The environment variable that names the trusted CA certificates. It is the one that OpenLDAP reads, and so the same
+/// one that PostgreSQL uses.
 const CA_CERT_ENV_VAR: &str = "LDAPTLS_CACERT";
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -107,7 +107,7 @@ impl Client {
         }
     }
 
-    /// Ends the session, and then its TLS (RFC 4511, section 5.3).
+    /// Ends the LDAP session, and then closes its TLS connection (RFC 4511, section 5.3).
     pub(super) async fn close(mut self) {
         if self.send(LdapOp::UnbindRequest).await.is_ok() {
             let _may_be_gone = self.stream.get_mut().shutdown().await;

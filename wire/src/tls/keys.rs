@@ -64,7 +64,7 @@ impl TrafficKeys {
         self.sequence >= common.confidentiality_limit - 1
     }
 
-    /// Derives the next generation of keys (RFC 8446, sections 7.2 and 7.3).
+    /// Derives the next generation of traffic keys, for a TLS 1.3 key update (RFC 8446, sections 7.2 and 7.3).
     pub(super) fn update(&mut self, suite: &'static Tls13CipherSuite) -> Cipher {
         let expander = |secret: &[u8]| suite.hkdf_provider.expander_for_okm(&OkmBlock::new(secret));
         expand_label(&*expander(&self.secret), b"tls13 traffic upd", &mut self.secret);

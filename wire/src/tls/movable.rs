@@ -30,7 +30,8 @@ pub(super) struct MovableSocket {
 }
 
 impl Handshake {
-    /// Performs the handshake. It reads one record at a time, because rustls cannot return data that it has buffered.
+    /// Performs the TLS handshake. It reads one record at a time, because data that rustls has buffered beyond the
+    /// handshake could not be taken back from it.
     pub(super) async fn run<S>(mut config: ServerConfig, stream: &mut S) -> io::Result<Self>
     where
         S: AsyncRead + AsyncWrite + Unpin,

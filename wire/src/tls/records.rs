@@ -13,8 +13,8 @@ use std::io;
 use tokio::io::ReadBuf;
 
 const MIN_READ_BYTES: usize = 4096;
-/// The amount of unsent data above which no more warning alerts are queued. They would otherwise accumulate for a
-/// client that does not read.
+/// The amount of unsent data above which no more warning alerts are queued. Without this limit, alerts would accumulate
+/// for a client that does not read.
 const MAX_UNSENT_BYTES: usize = 128 * 1024;
 /// The handshake message type of ClientHello.
 const CLIENT_HELLO: u8 = 1;
@@ -37,8 +37,8 @@ struct RecordState {
     owes_key_update: bool,
 }
 
-/// A connection's TLS state, serialized for another process. It must be resumed at most once. Release 0.5.0 writes the
-/// same fields.
+/// A connection's TLS state, serialized for handover to another process. It must be resumed at most once. The fields
+/// are the same as those that release 0.5.0 serializes.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MovedTls {
     suite: u16,

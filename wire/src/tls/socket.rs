@@ -11,8 +11,8 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
-/// A session's TLS socket. It sends `close_notify` when it is dropped, so that no way of ending a connection can omit
-/// that.
+/// A session's TLS socket. It sends the `close_notify` alert when it is dropped, so the alert is sent however the
+/// connection ends.
 pub(crate) struct TlsSocket {
     /// The record layer, or `None` once the connection has been handed over to another process.
     layer: Option<RecordLayer>,

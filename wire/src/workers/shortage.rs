@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How long the run queue must be stalled for lack of threads before a waiting statement is failed to free its thread.
+/// How long the run queue must be stalled for lack of threads before a blocked statement is made to fail, in order to
+/// free its thread.
 const WAITING_STATEMENT_TIMEOUT: Duration = Duration::from_millis(50);
 /// How long the run queue must be stalled for lack of threads before a running statement is failed to free its thread.
 const RUNNING_STATEMENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,8 +38,8 @@ impl ThreadShortage {
 }
 
 impl Pool {
-    /// Frees a thread by failing a statement, if no new thread can be started and queued connections are stalled. The
-    /// monitoring thread calls this after each check.
+    /// If no new thread can be started and queued connections are stalled, fails a statement so that its thread becomes
+    /// free. The monitoring thread calls this after each periodic check of the running tasks.
     pub(super) fn handle_thread_shortage(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
         if !std::mem::take(&mut state.thread_shortage.has_spawn_failed) || state.occupied_slots() > 0 {
             return;

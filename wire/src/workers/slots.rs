@@ -1,5 +1,5 @@
-//! Assigns worker slots to threads, and wakes or starts more threads. Busy threads do not run this code, and so do not
-//! take the pool's mutex.
+//! Assigns worker slots to threads, and wakes or starts more threads. A thread that holds a slot and has tasks to run
+//! does not call this code, and so does not take the pool's mutex.
 
 use super::watcher::CheckRate;
 use super::{Pool, STACK_BYTES, State, Worker};

@@ -18,8 +18,8 @@ const FREQUENT_CHECK_PERIOD_US: u64 = 1_000_000;
 /// The interval at which long-running tasks are monitored, for example for a disconnected client. It is also how long
 /// the server counts as busy after a task has started to run.
 const MONITOR_INTERVAL_US: u64 = 20_000;
-/// The maximum number of threads whose tasks are monitored in one pass, so that thousands of waiting threads add no
-/// cost.
+/// The maximum number of threads whose tasks the monitoring thread checks in one pass. It bounds the cost of a pass
+/// when thousands of threads are waiting.
 const MAX_THREADS_PER_PASS: usize = 128;
 
 /// How often the pool's monitoring thread checks the running tasks.

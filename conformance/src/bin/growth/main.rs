@@ -45,8 +45,8 @@ struct Job {
     name: &'static str,
     base_size: f64,
     set_up: Vec<String>,
-    /// The statements that run after the set-up and are timed. For the entries of `others.sql`, they are the clean-up
-    /// instead.
+    /// The statements that run after the set-up and are timed. For a job from `others.sql`, this field holds the
+    /// clean-up statements instead.
     timed_statements: Vec<String>,
 }
 

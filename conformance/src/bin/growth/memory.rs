@@ -2,13 +2,14 @@
 
 use crate::{JOBS_SQL, Job, JobSession, Options, TimedResult, parse_jobs, query_summary};
 
-/// The maximum memory that any statement may use when its job runs at ten times the usual size.
+/// The maximum memory that any statement of a benchmark job may use when the job runs at ten times its usual size.
 pub(crate) const MAX_PEAK_MB: f64 = 128.0;
 /// The settings of the server for `--rows`.
 pub(crate) const LOW_MEMORY_SETTINGS: &[&str] =
     &["redoubt.verify_plans=off", "redoubt.memory_limit=300MB", "shared_buffers=32MB"];
 
-/// Runs a job and appends the highest peak memory of its statements, including the set-up, to `peaks_mb`.
+/// Runs a job, and appends to `peaks_mb` the highest peak memory of any of its statements, including the set-up
+/// statements.
 pub(crate) fn measure_peak_memory(
     port: u16,
     job: &Job,

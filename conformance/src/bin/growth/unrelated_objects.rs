@@ -11,7 +11,8 @@ const MAX_SLOWDOWN: f64 = 2.0;
 /// takes longer than the job.
 const RUNS_PER_JOB: usize = 50;
 
-/// Prints a line for each kind of unrelated object and each small job, and returns for each whether it passes.
+/// Times each small job with each kind of unrelated object, and prints a line for each combination. Returns whether
+/// each combination passes.
 pub(crate) fn check_slowdowns(options: &Options, port: u16) -> Result<Vec<bool>, String> {
     let (jobs, mut verdicts) = (parse_jobs(SMALL_JOBS_SQL), Vec::new());
     for others in parse_jobs(UNRELATED_OBJECTS_SQL).iter().filter(|others| options.is_selected(others)) {

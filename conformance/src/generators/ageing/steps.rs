@@ -8,7 +8,7 @@
 /// A kind of random change that is applied to test tables, such as DDL or maintenance, with its SQL templates.
 pub(in crate::generators) struct StepKind {
     pub name: &'static str,
-    /// How often this kind is chosen, relative to the others.
+    /// How often this kind of step is chosen, relative to the other kinds.
     pub weight: usize,
     pub effect: Effect,
     pub templates: &'static [&'static str],
@@ -26,7 +26,8 @@ pub(in crate::generators) enum Effect {
     Other,
 }
 
-/// The kinds of steps that preserve every row, and the values of the table's original integer columns.
+/// The kinds of random table changes that preserve every row, and also the values of the table's original integer
+/// columns.
 pub(in crate::generators) const ROW_PRESERVING_STEPS: &[StepKind] = &[
     TOASTED_VALUE_STEPS,
     UPDATE_STEPS,
@@ -153,7 +154,8 @@ pub(in crate::generators) const MAINTENANCE_STEPS: StepKind = StepKind {
     templates: &["VACUUM <table>", "ANALYZE <table>", "VACUUM {FULL|ANALYZE} <table>"],
 };
 
-/// Widens an integer column, which rewrites the table. For generators whose statements accept any integer type.
+/// A step that widens an integer column, which rewrites the table. It is for generators whose statements accept any
+/// integer type.
 pub(in crate::generators) const INTEGER_WIDENING_STEPS: StepKind = StepKind {
     name: "wider integer",
     weight: 1,
@@ -171,7 +173,7 @@ pub(in crate::generators) const STRICT_POLICY_STEPS: StepKind = StepKind {
     ],
 };
 
-/// Steps that lock, insert, change and delete rows. For tables whose contents no generator depends on.
+/// Steps that lock, insert, change and delete rows. They are for tables whose contents no generator depends on.
 pub(in crate::generators) const OTHER_WRITE_STEPS: StepKind = StepKind {
     name: "other write",
     weight: 8,

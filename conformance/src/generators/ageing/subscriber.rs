@@ -69,8 +69,8 @@ impl Subscriber {
         Ok(subscriber)
     }
 
-    /// Adds and drops the same columns in the subscriber's copy as the publisher just did. This gives the copy a
-    /// history of schema changes too.
+    /// Repeats on the subscriber's table the column additions and drops that the publisher has just made, so that the
+    /// subscriber's table also has a history of schema changes.
     pub(super) fn mirror_column_changes(&mut self, both: &mut SessionPair) -> Result<(), String> {
         let lacks =
             |table: &Table, column: &Column| table.writable_columns().all(|other| other.name != column.name);
@@ -101,8 +101,8 @@ impl Subscriber {
         Ok(())
     }
 
-    /// Ends the subscription, and fails unless the copy has the same rows as the publisher. Returns the number of
-    /// tables compared.
+    /// Ends the subscription, and fails unless the subscriber's copy has the same rows as the publisher. Returns the
+    /// number of tables compared.
     pub(super) fn finish(mut self, ours: &mut RawClient) -> Result<usize, String> {
         self.wait_for_catch_up(ours)?;
         query_rows(&mut self.client, "DROP SUBSCRIPTION aged")?;

@@ -76,7 +76,7 @@ const CONDITIONS: &[&str] = &[
     "t.id = ANY (ARRAY(SELECT id FROM {table} WHERE n < #))",
 ];
 
-/// FROM items to join with. Each has the columns `id`, which is unique, and `k`.
+/// The FROM items that statements can join with. Each has a unique column `id` and a column `k`.
 const JOIN_SOURCES: &[&str] = &[
     "rate",
     "rate_0",

@@ -16,7 +16,7 @@ use crate::rng::SeededRng;
 /// The point at which the application session is paused while another session starts a DDL or maintenance command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PausePoint {
-    /// The paused session's transaction has a snapshot but no locks.
+    /// The session pauses when its transaction has taken a snapshot but holds no locks yet.
     AfterSnapshot,
     BetweenStatements,
     BeforeFirstRow,
@@ -26,9 +26,9 @@ pub(super) enum PausePoint {
     AtRowLock,
     InTrigger,
     InCascade,
-    /// The DDL or maintenance command has already run, but is not committed.
+    /// The DDL or maintenance command has already run in a transaction that has not yet committed.
     AfterUncommittedCommand,
-    /// The DDL or maintenance command itself is paused, while it computes a row's index entry.
+    /// The paused statement is the DDL or maintenance command itself. It pauses while computing a row's index entry.
     InsideCommand,
 }
 
@@ -149,7 +149,8 @@ impl CaseBuilder<'_> {
         }
     }
 
-    /// Returns the statement to pause. It may be prepared, and may have run before, so that its plans are cached.
+    /// Returns the application statement that the case pauses. Steps may be added that prepare it or run it beforehand,
+    /// so that its plans are cached.
     fn paused_statement(&mut self, access: AccessKind, point: PausePoint) -> String {
         let template = self.random_statement(access);
         let stop = match point {
@@ -245,8 +246,8 @@ impl CaseBuilder<'_> {
         self.steps.extend_from_slice(&self.command_steps[1..]);
     }
 
-    /// Adds steps that make a session block in the SQL function `stop_if`, until the session that holds the lock ends
-    /// its transaction.
+    /// Adds steps that make the session `role` block on an advisory lock in the SQL function `stop_if`, until the
+    /// `Holder` session ends its transaction.
     fn block_session(&mut self, role: SessionRole) {
         self.add_step(SessionRole::Holder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
         self.add_step(role, "SET application_name = stopped");

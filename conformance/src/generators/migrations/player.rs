@@ -273,7 +273,7 @@ fn are_waits_reversed(theirs: &LockWaits, ours: &LockWaits) -> bool {
         .any(|a| blocked_sessions(theirs).any(|b| waits_for(theirs, a, b) && waits_for(ours, b, a)))
 }
 
-/// Whether a step has unblocked two sessions, neither of which was queued behind the other.
+/// Whether a step has unblocked two sessions that now race, because neither was queued behind the other.
 fn unblocked_sessions_race(before: &LockWaits, after: &LockWaits) -> bool {
     let has_moved =
         |role: &SessionRole| after.get(role).is_none_or(|blockers| blockers.is_disjoint(&before[role]));

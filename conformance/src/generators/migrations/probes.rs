@@ -10,7 +10,7 @@ const LIST_TABLES_SQL: &str = "SELECT format('app.%I', relname) FROM pg_class
 const LIST_RELATIONS_SQL: &str = "SELECT relname, relkind, relispartition, (SELECT indisvalid FROM pg_index WHERE indexrelid = c.oid) \
     FROM pg_class c WHERE relnamespace = 'app'::regnamespace";
 
-/// Generates, for each index, a query that scans the whole index and looks up each row's key.
+/// SQL that generates one query per index. Each generated query scans the whole index and looks up each row's key.
 const GENERATE_INDEX_QUERIES_SQL: &str = "
     SELECT format('SELECT id, key, (SELECT count(*) FROM ONLY %1$s WHERE %2$s %3$s key AND %4$s) '
                   'FROM (SELECT id, %2$s AS key FROM ONLY %1$s WHERE %4$s ORDER BY 2 OFFSET 0) o',
@@ -29,7 +29,8 @@ const GENERATE_ORPHAN_QUERIES_SQL: &str = "
 const FORCE_SEQ_SCAN: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off";
 const FORCE_INDEX_SCAN: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off";
 
-/// Returns queries that list the relations and all their rows.
+/// Returns queries that show the database's contents: one that lists the relations, and one per table that returns all
+/// its rows.
 pub(in crate::generators) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
     let rows = tables(client)?.into_iter().map(|table| format!("TABLE ONLY {table}"));
     Ok([LIST_RELATIONS_SQL.to_owned()].into_iter().chain(rows).collect())

@@ -65,7 +65,8 @@ const FOREIGN_KEY_ACTIONS: &[&str] = &[
     "ON UPDATE RESTRICT",
 ];
 
-/// Objects that are created if a case mentions them. Each may refer to the objects after it.
+/// Database objects, as a name and the SQL that creates it. Each is created only if a test case mentions its name, and
+/// may refer to the objects listed after it.
 pub(super) const OPTIONAL_OBJECTS: &[(&str, &str)] = &[
     ("summary_of", "CREATE FUNCTION summary_of(int) RETURNS int8 STABLE LANGUAGE sql AS 'SELECT sum(id) FROM summary WHERE id >= $1'"),
     ("summary", "CREATE MATERIALIZED VIEW summary AS SELECT id, <column> FROM <target>; CREATE UNIQUE INDEX ON summary (id)"),

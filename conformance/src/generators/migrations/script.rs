@@ -12,11 +12,11 @@ pub(super) enum SessionRole {
     Setup,
     /// The session that holds the lock on which another session blocks.
     Holder,
-    /// The session that runs the paused application statement.
+    /// The session that runs the application statement, which the test pauses midway.
     Worker,
-    /// A further session, which reads and writes while the application statement is paused.
+    /// A third session, which reads and writes while another session's application statement is paused.
     Third,
-    /// The session that runs DDL commands that change the results of other sessions.
+    /// The session that runs the DDL commands, which can change the results of other sessions.
     Migration,
     /// The session that runs maintenance commands, which must not change any result regardless of when they take
     /// effect.

@@ -9,7 +9,7 @@ pub(super) enum AccessKind {
     OtherChange,
     /// Changes a referenced table, and foreign keys cascade the change.
     Cascade,
-    /// Calls a function, which locks the table only when it runs.
+    /// The statement calls a function that accesses the table, so the table is locked only when the function runs.
     Function,
 }
 
@@ -34,7 +34,7 @@ impl AccessKind {
     }
 }
 
-/// Reads the table by each column that may have an index.
+/// Queries that read the table back, through each column that may have an index.
 pub(super) const READ_BACK_QUERIES: &str =
     "SET LOCAL enable_seqscan = off; SET LOCAL {enable_indexscan|enable_bitmapscan} = on;
     SELECT * FROM <target> WHERE id > 0; SELECT id FROM <target> WHERE shelf >= 0;
@@ -85,7 +85,7 @@ const OTHER_CHANGES: &[&str] = &[
 pub(super) const MANY_ROW_UPDATE: &str =
     "UPDATE <target> SET {shelf = shelf + 1|shelf = shelf + 1, <change>|<change>} WHERE id >= <late id>";
 
-/// Changes of a few rows, which are usually not blocked by a paused statement.
+/// Statements that change only a few rows, and so are usually not blocked by another session's paused statement.
 pub(super) const FEW_ROW_CHANGES: &[&str] = &[
     "UPDATE <target> SET <change> WHERE id = <late id>",
     "UPDATE <target> SET shelf = shelf + 1 WHERE id = <late id>",
@@ -96,7 +96,8 @@ pub(super) const FEW_ROW_CHANGES: &[&str] = &[
     "INSERT INTO {<target>|<any table>} (id, parent, amount, code) VALUES ({80|90|220} + <id>, {<row>|<id>}, 50, {80 + |}<id>)",
 ];
 
-/// Statements that use a particular object, for cases whose commands mention that object.
+/// Pairs of an object's name and a statement that uses that object. A statement is chosen for cases whose DDL commands
+/// mention its object.
 pub(super) const STATEMENTS_BY_OBJECT: &[(&str, &str)] = &[
     ("summary", "SELECT id, summary_of(id) FROM generate_series(1, 10) id WHERE id >= <row> <stop>"),
     ("summary", "SELECT * FROM summary WHERE <rows> <stop> ORDER BY id"),

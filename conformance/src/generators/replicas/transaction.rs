@@ -5,7 +5,7 @@
 use crate::rng::SeededRng;
 use crate::side_by_side::{SessionPair, rows_as_text};
 
-/// The statements that end a transaction, each with a description of the resulting state.
+/// One way to end a transaction: a sequence of statements, each with a description of the transaction's state after it.
 pub(super) type TransactionEnding = &'static [(&'static str, &'static str)];
 
 pub(super) const ASYNC_COMMIT_STATE: &str = "after an asynchronous commit";
@@ -26,8 +26,8 @@ const MAX_ROWS: usize = 8;
 /// A table from which a few rows have been copied to the schema `replicas`.
 pub(super) struct Table {
     name: String,
-    /// A reference to the table that excludes its inheritance children, whose rows would be reinserted into the wrong
-    /// table.
+    /// The table's name in a form that excludes its inheritance children. Otherwise the children's rows would be
+    /// reinserted into the parent.
     name_without_children: String,
     /// The columns that can be written.
     columns: Vec<String>,
@@ -63,8 +63,8 @@ impl Table {
         Ok(Table { name: name.into(), name_without_children, columns, condition })
     }
 
-    /// Returns two scans of the table. DataFusion can run the first regardless of the other columns' types. The second
-    /// uses an index, if there is one.
+    /// Returns two queries that scan the table. The first reads only the first column, so DataFusion can run it
+    /// regardless of the other columns' types. The second uses an index, if there is one.
     pub(super) fn scan_queries(&self) -> [String; 2] {
         let (name, first) = (&self.name, &self.columns[0]);
         [

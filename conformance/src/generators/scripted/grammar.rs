@@ -19,7 +19,8 @@ pub(super) struct Grammar {
 
 struct Alternative {
     weight: usize,
-    /// Conditions on variables. Each is `name` or `name=value`, optionally negated by `!`.
+    /// The conditions on variables under which this alternative may be chosen. Each is `name` or `name=value`,
+    /// optionally negated by `!`.
     guards: Vec<String>,
     text: String,
 }

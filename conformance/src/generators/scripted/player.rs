@@ -77,10 +77,11 @@ impl From<String> for StopReason {
 
 /// The state of one running script.
 struct ScriptRun<'a> {
-    /// The servers that the script runs on: Redoubt, and PostgreSQL for as long as results are being compared.
+    /// The servers that the script runs on: always Redoubt, and also PostgreSQL for as long as their results are being
+    /// compared.
     servers: &'a mut [Server],
     postgres_bug_messages: &'a [String],
-    /// For each session, the messages that will be sent with the next Sync.
+    /// For each session, the extended-protocol messages that are buffered until its next Sync.
     unsent_messages: BTreeMap<&'static str, Vec<u8>>,
     /// For each session, the transaction status in its last ReadyForQuery.
     transaction_statuses: BTreeMap<&'static str, u8>,

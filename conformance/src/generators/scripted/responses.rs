@@ -8,7 +8,8 @@ const MAX_SHOWN_BYTES: usize = 200;
 /// The reason why a case failed.
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
-    /// The class of the failure, which must stay the same while a script is minimized.
+    /// The class of the failure. While a script is minimized, a shorter script counts only if it fails with the same
+    /// class.
     pub kind: String,
     pub report: String,
 }

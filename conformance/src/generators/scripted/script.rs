@@ -5,7 +5,8 @@ use std::fmt;
 
 /// The session that creates the tables. Its steps must succeed.
 pub(super) const SCHEMA_SESSION: &str = "schema";
-/// The session whose steps must not change any result. Only Redoubt runs them, and they must succeed.
+/// The name of the maintenance session, whose steps must not change any result. Only Redoubt runs these steps, and they
+/// must succeed.
 pub(super) const MAINTENANCE_SESSION: &str = "maintenance";
 const SESSION_NAMES: [&str; 7] = [SCHEMA_SESSION, MAINTENANCE_SESSION, "a", "b", "c", "d", "e"];
 /// The conditions that a step can have, each with the matching transaction status of ReadyForQuery.
@@ -31,7 +32,7 @@ pub(super) enum Action {
     /// A message of the extended protocol. It is sent together with the next Sync.
     Message(Vec<u8>),
     Sync,
-    /// Marks the point at which random schema changes and maintenance are applied to this table.
+    /// Marks the point in the script at which random schema changes and maintenance are applied to the named table.
     AgeTable(String),
     /// Ends the comparison. Only Redoubt runs the remaining steps, with `redoubt.strict` off.
     DisableStrictMode,
@@ -49,7 +50,8 @@ impl Step {
     }
 }
 
-/// Prints a step that has run, so its condition is omitted.
+/// Prints a step as `session: text`. The step's condition is omitted, because only steps that have already run are
+/// printed.
 impl fmt::Display for Step {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}: {}", self.session, self.text)

@@ -10,7 +10,7 @@ pub enum CoordinateSpace {
     Grid,
     /// A square with sides of length 8, at this offset.
     Plane { offset: f64 },
-    /// The area around this point on the Earth. All shapes in it are valid.
+    /// The area around this point on the Earth. Only valid shapes are generated in this coordinate space.
     Globe { longitude: f64, latitude: f64 },
 }
 
@@ -48,7 +48,7 @@ impl CoordinateSpace {
     }
 }
 
-/// Returns a random WKT dimension suffix, such as `Z` or `ZM`. The shapes of a case share it.
+/// Returns a random WKT dimension suffix, such as `Z` or `ZM`. All shapes of one test case use the same suffix.
 pub fn random_dimension_suffix(rng: &mut SeededRng) -> &'static str {
     ["", "", "", "Z", "M", "ZM"][rng.below(6)]
 }

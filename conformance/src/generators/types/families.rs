@@ -28,8 +28,8 @@ pub const TYPE_DEFINITIONS_SQL: &str = "
 pub struct TypeFamily {
     /// The type names, separated by `|`. Values are parsed as the first type and cast to the others.
     pub types: &'static str,
-    /// The values, separated by `|`, in ascending order for every type. Variants that are equal in some types are
-    /// separated by `~`.
+    /// The values, separated by `|`, in an order that is ascending for every type of the family. Variants of a value
+    /// that some of the types consider equal are separated by `~`.
     pub values: &'static str,
     /// The index methods that support the family. `hash` also means that its values can be hashed.
     pub index_methods: &'static [&'static str],

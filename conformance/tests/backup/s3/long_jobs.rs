@@ -39,7 +39,7 @@ fn fill_archive(url: &Path) {
     assert_eq!(server.stop(), Some(0));
 }
 
-/// Starts a restore, and returns once it has hit a failure that persists beyond the S3 client's own retries.
+/// Starts a restore, and returns once the restore has hit a failure that outlasts the S3 client's own retries.
 fn begin_restore(url: &Path, home: &DataDir) -> Child {
     let (log, mut command) = (home.0.with_extension("said"), Command::new(redoubt_binary()));
     set_credentials(&mut command).args(["restore", "--copies=1", "--from"]).arg(url).arg("-D").arg(&home.0);

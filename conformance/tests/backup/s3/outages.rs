@@ -1,4 +1,4 @@
-//! Tests a store that throttles, rejects some requests, or applies a write late.
+//! Tests backups to an S3 store that throttles, rejects some requests, or applies a write late.
 
 use super::{ROW_COUNT_QUERY, bind_listener};
 use crate::ownership::run_sql_and_stop;

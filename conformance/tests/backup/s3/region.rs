@@ -25,7 +25,7 @@ impl Region {
         Region(namespace)
     }
 
-    /// Runs `work` so that the sockets and processes that it creates are in the region.
+    /// Runs `work` so that the sockets and processes that it creates are in this region's network namespace.
     pub(super) fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         let Some(namespace) = &self.0 else { return work() };
         let home = File::open("/proc/thread-self/ns/net").expect("its own namespace");

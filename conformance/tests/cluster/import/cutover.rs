@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// A function whose body finds `day_of` only through the database's search path, and which returns a different day in
-/// UTC.
+/// Creates the function `local_day`, which depends on settings: its body finds `day_of` only through the database's
+/// search path, and its result depends on the time zone.
 const CREATE_LOCAL_DAY_SQL: &str =
     "CREATE SCHEMA lib; CREATE FUNCTION lib.day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date;
     SET search_path = public, lib;

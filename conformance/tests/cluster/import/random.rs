@@ -6,7 +6,7 @@ use redoubt_conformance::SeededRng;
 use redoubt_conformance::generators::DdlGenerator;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of steps of the DDL history after which the import starts.
+/// The number of random DDL steps that run before the import starts.
 const STEPS_BEFORE_IMPORT: usize = 16;
 const SET_SEARCH_PATH_SQL: &str = "SET search_path = app, lib, public";
 /// Lists each table with its first integer column.
@@ -136,7 +136,8 @@ fn retry_with_advice(servers: &Servers, arguments: &[&str]) -> String {
     }
 }
 
-/// Returns the words or the sorted rows of each object in a plain dump, keyed by the name that the import uses for it.
+/// Returns the contents of each object in a plain dump: the words of a definition, or the sorted rows of a table's
+/// data. The key is the name that the import uses for the object.
 fn dumped_objects(uri: &str) -> BTreeMap<String, Vec<String>> {
     let (mut objects, mut name) = (BTreeMap::<String, Vec<String>>::new(), String::new());
     for line in check_output(Command::new("pg_dump").arg(uri), true, &[]).lines() {

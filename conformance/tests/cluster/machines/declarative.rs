@@ -108,7 +108,8 @@ fn a_restore_can_be_repeated_and_keeps_the_configuration() {
     assert_eq!([site.run_sql("TABLE t"), site.run_sql(SHOW_CONFIGURATION_QUERY)], ["42", "7MB 3GB on 1"]);
 }
 
-/// Makes the next member or command pause at a step. Returns the file that exists while it is paused.
+/// Makes the next member or command that starts pause at the named step. Returns the path of a file that exists while
+/// it is paused.
 fn pause_at(site: &mut LoopbackCluster, step: &str) -> std::path::PathBuf {
     let steps = site.home.join("steps");
     fs::create_dir_all(&steps).and_then(|()| fs::write(steps.join(step), "")).expect("written");

@@ -1,4 +1,5 @@
-//! Tests that a stopping machine ends the sessions that run on it or are routed through it, between their transactions.
+//! Tests that a stopping machine ends each session that runs on it or is routed through it, and does so between the
+//! session's transactions.
 
 use super::loopback::{LoopbackCluster, assert_fails_with};
 use crate::{Client, INSTANCE_AND_ROLE_QUERY, loopback_address, wait};

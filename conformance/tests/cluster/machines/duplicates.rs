@@ -1,4 +1,4 @@
-//! Tests copies of the data directories of running members.
+//! Tests what happens when a copy is made of a running member's data directory.
 
 use super::loopback::{LoopbackCluster, assert_fails_with};
 use crate::{loopback_address, wait};

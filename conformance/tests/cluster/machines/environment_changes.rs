@@ -6,8 +6,8 @@ use super::loopback::{LoopbackCluster, assert_fails_with};
 use crate::{loopback_address, wait};
 use redoubt_conformance::{ShiftedClock, read_metrics, unused_port};
 
-/// Starts etcd, a node and a writer. Returns a function that waits until the writer's metric shows whether etcd accepts
-/// writes.
+/// Starts etcd, a node and a writer. Returns a function that takes whether etcd should be writable, and waits until the
+/// writer's metric reports that state.
 fn start(site: &mut LoopbackCluster) -> impl Fn(bool) + use<> {
     site.zones = "a";
     site.start("etcd");

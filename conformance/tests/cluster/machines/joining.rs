@@ -40,7 +40,8 @@ fn expired_tokens_and_removed_members_are_rejected() {
     assert_fails_with(site.run("cluster remove-instance 2 -D n1"), "the cluster has no instance 2");
 }
 
-/// Creates certificates without common names, which etcd's gateway does not accept together with passwords.
+/// Creates TLS certificates. They have no common names, because etcd's gateway rejects a certificate with a common name
+/// when passwords are used.
 pub(super) fn make_certificates(site: &LoopbackCluster) {
     let write = |name: String, pem: String| fs::write(site.home.join(name), pem).expect("written");
     let draft = |name: &str| {

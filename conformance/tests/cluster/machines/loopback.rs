@@ -22,7 +22,7 @@ pub struct LoopbackCluster {
     pub has_tls: bool,
     /// The nodes' zones, one letter each, assigned cyclically.
     pub zones: &'static str,
-    /// Extra arguments for the members that are started next.
+    /// Extra command-line arguments for the cluster members that are started from now on.
     pub arguments: String,
     pub clock: Option<ShiftedClock>,
     processes: BTreeMap<String, Child>,
@@ -68,7 +68,7 @@ impl LoopbackCluster {
         self.first_port
     }
 
-    /// Returns the port of an instance's cluster address. Its Data API is five ports higher.
+    /// Returns the port of an instance's cluster address. The port of the instance's Data API is this port plus five.
     pub fn port(&self, instance: u16) -> u16 {
         self.first_port + 6 * instance
     }

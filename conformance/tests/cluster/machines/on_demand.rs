@@ -233,7 +233,8 @@ fn objects_written_by_root_belong_to_the_owner_of_the_archive() {
     assert_eq!(site.run_shell("find old/archive/*/origins -uid 0").as_deref(), Ok(""));
 }
 
-/// Checks that a complete local copy of a clone's base data is kept. Instances of release 0.4.0 create such copies.
+/// Checks that a complete local copy of the data that a clone shares with its parent is kept. Instances of release
+/// 0.4.0 create such copies.
 #[test]
 fn a_complete_origin_is_kept() {
     let (mut site, old) = start_nodes_and_parent("archive", 100);

@@ -12,7 +12,8 @@ const FILL_GROUPS_SQL: &str = "CREATE TABLE t (i int, pad text) WITH (fillfactor
     INSERT INTO t SELECT i, repeat('x', 500) FROM generate_series(1, 1500) i";
 const SUM_QUERY: &str = "SELECT sum(i) FROM t";
 const EXPECTED_SUM: &str = "1125750";
-/// The arguments for a cluster of processes. The first one is valid only for a new directory.
+/// The arguments for a cluster whose members run as separate processes. The first argument is accepted only for a new
+/// data directory.
 const PROCESS_MODE_ARGS: [&str; 4] =
     ["--segment-pages=1024", "--processes", "-credoubt.shards=1", "-crestart_after_crash=off"];
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 /// The load programs. Each opens four connections.
 const LOAD_PROGRAMS: [&str; 2] = ["go/load_pgx.go", "java/load_pgjdbc.java"];
-/// The schema for the load. A client's step is counted only over TLS, and only in the session that made its first step.
+/// The schema for the test load. A client's step is counted only if it arrives over TLS, and in the same session as
+/// that client's first step.
 const SCHEMA_SQL: &str = "CREATE TABLE counts (client text PRIMARY KEY, pid int, n int, is_fresh bool);
     CREATE FUNCTION step(text) RETURNS int LANGUAGE sql AS $$
         INSERT INTO counts SELECT $1, pid, 1, true FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl

@@ -59,7 +59,8 @@ impl OpensslClient {
         self.expect_output("ANSWERED");
     }
 
-    /// Sends a query after a Flush message, because `s_client` treats input that begins with Q as a command.
+    /// Sends a Flush message and then a query. The Flush is needed because `s_client` would treat input that begins
+    /// with Q, as a Query message does, as a command.
     fn send_query(&mut self) {
         self.send(&[encode_message(b'H', b""), encode_message(b'Q', b"SELECT upper('answered')\0")].concat());
     }

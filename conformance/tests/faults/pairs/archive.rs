@@ -70,8 +70,8 @@ impl Archive {
         self.replace_object(&self.object_to_damage.as_ref().expect("one is chosen").0, b"");
     }
 
-    /// Restores the damaged object if the cluster could not replace it, so that it does not hide other damage from the
-    /// final `verify`.
+    /// Restores the damaged archive object if the cluster could not replace it. Otherwise that known damage would hide
+    /// other damage from the final `verify`.
     pub fn undo_damage(&mut self) {
         if let Some((path, sound)) = self.object_to_damage.take()
             && self.read_object(&path).is_some_and(|content| content.is_empty())

@@ -10,7 +10,8 @@ pub fn documented_command(name: &str, values: &[(&str, &str)]) -> String {
     found.unwrap_or_else(|| panic!("the manual has no line for redoubt {name} with {values:?}"))
 }
 
-/// Returns the steps under a heading, in order: each command's name, and the kind of object for which it must be run.
+/// Returns the steps that the manual lists under `heading`, in order: each command's name, and the kind of object for
+/// which it must be run.
 pub fn documented_steps(heading: &str) -> Vec<(String, String)> {
     let text = manual_text();
     let (_, section) = text.split_once(&format!("# {heading}\n")).expect(heading);
@@ -30,7 +31,8 @@ fn manual_text() -> String {
     MANUAL_PAGES.map(|page| std::fs::read_to_string(docs.join(page)).expect(page)).concat()
 }
 
-/// Returns the text after each `redoubt` in code blocks and inline code, without any trailing remark.
+/// Returns the arguments of each `redoubt` command in a document's code blocks and inline code, without any trailing
+/// remark.
 fn command_lines(text: &str) -> impl Iterator<Item = &str> {
     text.split(['`', '\n']).filter_map(|part| part.strip_prefix("redoubt ")?.split("  ").next())
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub const CREATE_TABLE_SQL: &str =
     "CREATE TABLE noted (client int, n bigint, digest text, PRIMARY KEY (client, n))";
-/// The pause between inserts, which leaves CPU time for the repairs.
+/// The pause between inserts, which leaves CPU time for the cluster to repair the injected faults.
 const INSERT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Each client's last acknowledged number.

@@ -102,7 +102,7 @@ impl ThreeMachineCluster {
         self.machine_by_node.clone().into_keys().for_each(|id| self.start_node(id));
     }
 
-    /// Replaces the binary with another file, alternating between two.
+    /// Replaces the installed `redoubt` binary with another file. Successive calls alternate between two files.
     pub fn install_binary(&self) {
         self.run_shell("[ -e next ] || cp redoubt next; ln redoubt last; mv next redoubt; mv last next");
     }

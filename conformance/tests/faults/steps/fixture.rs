@@ -1,4 +1,5 @@
-//! The directories and servers for one case. Only the directory that the operation changes is on the small disk.
+//! The directories and servers for one test case. Only the directory that the operation under test changes is on the
+//! small disk.
 
 use crate::{Disk, wait_until};
 use redoubt_conformance::members::is_running;
@@ -70,7 +71,8 @@ impl SharedSetup {
         stage
     }
 
-    /// Fills the disk, leaving `spare_mb` beyond the reserve, which is 1/16 of the disk.
+    /// Fills the disk, leaving `spare_mb` megabytes free in addition to the server's reserve, which is 1/16 of the
+    /// disk.
     pub fn fill_disk(&self, spare_mb: i64) -> File {
         let space = rustix::fs::statvfs(&self.disk.0).expect("a file system");
         self.disk.fill((space.f_blocks * space.f_frsize / 16).saturating_add_signed(spare_mb << 20))
@@ -128,7 +130,7 @@ impl Fixture {
         self.server = Some(start(&self.target_dir, self.layout, Some(&self.steps_dir)));
     }
 
-    /// Waits until the target's server accepts queries and returns it, or returns `None` if it has exited.
+    /// Waits until the server in the target directory accepts queries, and returns it. Returns `None` if it has exited.
     pub fn server_if_alive(&mut self) -> Option<&Server> {
         let (server, mut answers) = (self.server.as_ref()?, false);
         poll_until("the server answers or ends", || {
@@ -141,7 +143,7 @@ impl Fixture {
         self.server.as_ref()
     }
 
-    /// Returns the target's server, starting it if necessary.
+    /// Returns the server that runs in the target directory, starting it if necessary.
     pub fn server(&mut self) -> &Server {
         self.server_if_alive();
         self.server.get_or_insert_with(|| start(&self.target_dir, self.layout, None))
@@ -209,7 +211,7 @@ impl Fixture {
         said
     }
 
-    /// Whether the command has finished. A command that starts a server has finished once that is ready.
+    /// Whether the command has finished. A command that starts a server counts as finished once the server is ready.
     fn has_ended(&self, running: &mut Child) -> bool {
         let has_exited = running.try_wait().expect("a child").is_some();
         self.command_log().contains("ready to accept connections") || has_exited
@@ -220,7 +222,7 @@ impl Fixture {
         println!("    {}", self.command_log().lines().last().unwrap_or_default());
     }
 
-    /// Runs a command without faults, and returns the steps that it passed.
+    /// Runs a command without injecting faults, and returns the names of the steps that it went through.
     pub fn run_without_faults(&self, words: &str) -> Vec<String> {
         let _of_a_refusal = fs::remove_file(self.steps_dir.join("passed"));
         let mut running = self.spawn(words);
@@ -249,7 +251,7 @@ impl Fixture {
         running
     }
 
-    /// Resumes the operation until it ends or reports that it is waiting.
+    /// Resumes the paused operation, and waits until it ends or reports that it is waiting.
     pub fn resume_until_blocked(&self, running: &mut Child) {
         fs::remove_file(self.steps_dir.join("waiting")).expect("removed");
         poll_until("it ends or waits", || {
@@ -257,7 +259,7 @@ impl Fixture {
         });
     }
 
-    /// Kills the servers, members and commands that were started for the target.
+    /// Kills the servers, members and commands whose command line names the target directory.
     pub fn kill_all_in_target(&self) {
         let target = self.target_dir.to_str().expect("UTF-8");
         let is_meant = |pid: &u32| {

@@ -8,7 +8,7 @@ use std::path::Path;
 const UNCLEAN_STOP_MESSAGE: &str = "the previous writer ended without a clean stop";
 
 impl Console {
-    /// Starts a cluster, and returns the console at the address that follows the writer.
+    /// Starts a cluster, and returns its console at the address that always leads to the current writer.
     fn start_at_writer(dir: &Path, arguments: &[&str]) -> Console {
         let port = unused_ports(21);
         let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);

@@ -1,5 +1,5 @@
-//! The server under test in the cancel sweep. Limits apply to its CPU time, so results do not depend on the machine's
-//! load.
+//! The server that the statement cancellation tests run against. Time limits apply to its CPU time, so results do not
+//! depend on the machine's load.
 
 use crate::sweep::test_server::{SETTINGS, first_error, processor_time};
 use redoubt_conformance::raw_client::{Message, RawClient, encode_message, encode_startup};
@@ -10,7 +10,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-/// The CPU time after which a statement is considered to have ignored a stop request.
+/// A statement that still runs after using this much CPU time since a stop request is considered to have ignored the
+/// request.
 const STOP_CPU_LIMIT: Duration = Duration::from_secs(1);
 /// The CPU time after which a statement is considered endless.
 const RESULT_CPU_LIMIT: Duration = Duration::from_secs(10);
@@ -50,7 +51,7 @@ pub struct CancelServer {
 struct RunningQuery {
     client: RawClient,
     pid: String,
-    /// Receives the last row and the error once the response is complete.
+    /// The channel that delivers the response's last row and its error, once the response is complete.
     result: Receiver<Vec<Message>>,
 }
 
@@ -152,7 +153,8 @@ impl CancelServer {
         Ok(RunningQuery { client, pid, result })
     }
 
-    /// Waits for a statement to finish, for at most `time` of CPU time and `by_clock` of wall-clock time.
+    /// Waits for a statement to finish. Returns `None` once the server has used `time` of CPU time, or `by_clock` of
+    /// wall-clock time has passed.
     fn wait_for_result(
         &self,
         running: &RunningQuery,

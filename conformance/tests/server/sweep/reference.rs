@@ -1,4 +1,5 @@
-//! A reference PostgreSQL server with PostGIS, used to distinguish a slow implementation from inherently large work.
+//! A reference PostgreSQL server with PostGIS. Its timings show whether a slow call is slow only in Redoubt, or is
+//! inherently expensive.
 
 use super::test_server::{SweepServer, first_error, has_response, log_in, processor_time};
 use super::{ARGUMENT_SIZES, CANCEL_DELAYS};
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 pub struct Reference {
     server: TestServer,
-    /// The numbers of the argument tables that this server already has.
+    /// The numbers that identify the tables of test arguments that this server has already loaded.
     loaded_tables: BTreeSet<String>,
 }
 
@@ -29,7 +30,7 @@ impl Reference {
         Reference { server, loaded_tables: BTreeSet::new() }
     }
 
-    /// Returns the CPU time of a statement, if it succeeds before the first cancel delay.
+    /// Returns the CPU time that a statement takes in PostgreSQL, if it succeeds within the first of `CANCEL_DELAYS`.
     pub fn cpu_time(&mut self, statement: &str, subject: &SweepServer) -> Option<Duration> {
         for number in statement.split("FROM sweep.t").skip(1).filter_map(|rest| rest.split(' ').next()) {
             if self.loaded_tables.insert(number.into()) {

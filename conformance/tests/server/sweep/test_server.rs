@@ -1,4 +1,4 @@
-//! The server under test in the function sweep, and the measurement of each statement's resource use.
+//! The server that the sweep over all SQL functions runs against, and the measurement of each statement's resource use.
 
 use redoubt_conformance::raw_client::{Message, RawClient, encode_message, encode_startup};
 use redoubt_conformance::{Server, unused_port};
@@ -8,16 +8,16 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The memory that the limit leaves available to statements.
+/// The memory that is left for statements under the server's memory limit.
 const AVAILABLE_KB: u64 = 32 << 10;
-/// How far a call may exceed the memory limit. At the largest argument size, this much is allowed for each large
-/// argument.
+/// How far a function call may exceed the memory limit. When the largest argument size is tested, this much is allowed
+/// for each large argument.
 const ALLOWED_OVERSHOOT_KB: u64 = 32 << 10;
-/// The amount beyond the memory limit at which the server's allocations fail.
+/// How far the server's memory use may exceed its memory limit before its allocations fail.
 const HARD_CAP_KB: u64 = 2 << 20;
 /// A statement that is waiting is cancelled once its wall-clock time reaches this multiple of its allowed CPU time.
 const WAIT_FACTOR: u32 = 20;
-/// The CPU time that a statement may use after a cancel.
+/// The CPU time that a statement may still use after it has been asked to cancel.
 const STOP_CPU_LIMIT: Duration = Duration::from_secs(1);
 pub const SETTINGS: [&str; 4] =
     ["--copies=1", "-cshared_buffers=16MB", "-credoubt.file_cache_size=0", "-cwal_consistency_checking="];
@@ -72,7 +72,8 @@ impl SweepServer {
         SweepServer::start(dir, self.limit_kb)
     }
 
-    /// Builds the protocol messages for a statement. `statement USING value` binds the value in binary format.
+    /// Builds the protocol messages for a statement. If its text has the form `statement USING value`, the value is
+    /// bound as a parameter in binary format.
     fn encode_request(&mut self, statement: &str) -> Vec<u8> {
         let Some((statement, value)) = statement.split_once(" USING ") else {
             return encode_message(b'Q', format!("BEGIN; {statement}\0").as_bytes());
@@ -145,8 +146,8 @@ impl SweepServer {
         })
     }
 
-    /// Returns the number of sockets and temporary files, and the number of threads other than the server's permanent
-    /// and pooled ones.
+    /// Returns two counts: the server's open sockets and temporary files, and its threads other than the permanent and
+    /// pooled ones.
     fn held_resources(&self) -> [usize; 2] {
         let entries = |name| fs::read_dir(self.process_file(name)).into_iter().flatten().flatten();
         let is_statements = |target: &PathBuf| {
@@ -216,7 +217,7 @@ pub fn first_error(answer: &[Message]) -> Option<String> {
     answer.iter().find(|message| message.kind == b'E').map(Message::error_text)
 }
 
-/// Whether an error indicates a panic, or a statement that failed before calling its function.
+/// Whether an error indicates a panic, or that a statement failed before it called the function under test.
 fn is_unexpected_error(error: &str) -> bool {
     error.contains("panic")
         || error.starts_with("42725")

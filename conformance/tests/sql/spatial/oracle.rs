@@ -32,7 +32,8 @@ const SAMPLE_SYSTEMS_QUERY: &str = "
     WHERE p.auth_name = 'EPSG' AND NOT p.deprecated AND west_lon < east_lon AND p.code <> 5520
     GROUP BY method_code, geodetic_crs_code";
 
-/// The systems for which EPSG has several equally accurate datum shifts, and PROJ picks a different one than Redoubt.
+/// The spatial reference systems for which EPSG has several equally accurate datum shifts, and PROJ picks a different
+/// shift than Redoubt.
 const AMBIGUOUS_SYSTEMS: [&str; 8] =
     ["3063|", "3110|", "3912|", "5643|", "5825|", "28600|", "29849|", "29874|"];
 

@@ -171,8 +171,8 @@ impl BTree {
         Ok(())
     }
 
-    /// Checks that each child ends where the next child begins and links to it. Nodes that were split off a child but
-    /// are not in the parent yet count as part of that child.
+    /// Checks that each child's key range ends where the next child's begins, and that its right link points to that
+    /// next child. Nodes that were split off a child but are not in the parent yet count as part of that child.
     fn check_children(&self, parent: &NodeCopy, ahead: &mut ReadAhead) -> PgResult<()> {
         let node = Node::new(&parent.page)?;
         let sibling =

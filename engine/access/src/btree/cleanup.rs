@@ -13,7 +13,7 @@ use crate::btree::node::{FIRST_SLOT, Node};
 use crate::heap::Heap;
 use crate::tuple::Tid;
 
-/// The MTR space needed to replace or delete every item of a leaf.
+/// The mini-transaction (MTR) space needed to replace or delete every item of a leaf.
 pub(super) const LEAF_EDIT_MTR_BYTES: usize = 2 * PAGE_BYTES;
 /// The minimum number of possibly dead index entries for which it is worth checking their heap rows and modifying their
 /// leaf.
@@ -24,7 +24,8 @@ const MIN_EXTRA_FREE_BYTES: usize = 256;
 /// The number of rows to sample when deciding whether to check all rows of an [`ItemClass`] on a leaf.
 const SAMPLE_ROWS_PER_CLASS: usize = 8;
 
-/// The classes of leaf items. The rows of each class are sampled and checked for liveness separately.
+/// The classes of leaf items. To find dead entries, the rows of each class are sampled and checked for liveness
+/// separately.
 #[derive(Clone, Copy, PartialEq)]
 enum ItemClass {
     /// Items with one TID whose key equals that of an adjacent item. Updates and rollbacks leave such duplicates
@@ -32,8 +33,8 @@ enum ItemClass {
     Duplicates,
     Unique,
     ShortLists,
-    /// Long posting lists. They are sampled separately because they can reference thousands of rows per leaf, and a
-    /// dead row in another class does not suggest that any of those rows is dead.
+    /// Long posting lists. Their rows are sampled separately, because they can reference thousands of rows per leaf,
+    /// and a dead row in another kind of item does not suggest that any of those rows is dead.
     LongLists,
 }
 

@@ -77,7 +77,8 @@ impl Entry {
         first_full_key(&self.item)
     }
 
-    /// Returns the MTR space needed to insert the entry, which may split a posting list in two.
+    /// Returns the mini-transaction (MTR) space needed to insert the entry, allowing for a posting list being split in
+    /// two.
     pub(super) fn mtr_bytes(&self) -> usize {
         self.item.len() + 2 * MAX_LIST_BYTES + 32
     }
@@ -226,7 +227,7 @@ impl BTree {
     }
 }
 
-/// Inserts an entry that sorts between the first and last entries of the posting list in `slot`.
+/// Inserts an entry into the posting list in `slot`. The entry must sort between the list's first and last entries.
 fn insert_into_list(
     mtr: &mut Mtr<'_>,
     page: LatchHandle,

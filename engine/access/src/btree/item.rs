@@ -14,8 +14,8 @@ use std::cmp::Ordering;
 use crate::btree::{MAX_ENTRY_BYTES, TID_BYTES, tid_bytes, tid_from_full_key};
 use crate::tuple::Tid;
 
-/// The maximum size of a posting list. When a list is split in two, both parts fit in the space of a maximum-size
-/// entry.
+/// The maximum size of a posting list. It is chosen so that, when a list is split in two, both parts together fit in
+/// the space of a maximum-size entry.
 pub(super) const MAX_LIST_BYTES: usize = MAX_ENTRY_BYTES / 2 - 8;
 /// The size limit for the delta-encoded TIDs of a posting list with a short key. An insertion into a list logs the
 /// whole list, so lists are kept short.

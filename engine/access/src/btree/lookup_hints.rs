@@ -20,8 +20,8 @@ use crate::cycle_detector::CycleDetector;
 const HINTS_PER_BLOCK: usize = 32;
 /// The maximum number of lookup hints for one tree, which limits their memory to 16 MiB.
 const MAX_HINTS: usize = 1 << 21;
-/// The associativity of the hint table: the number of cells that a key may use. With only one, a quarter of the keys
-/// would evict each other.
+/// The associativity of the hint table: the number of cells in which a key's hint may be stored. With only one cell per
+/// key, a quarter of the keys would evict each other.
 const CELLS_PER_KEY: usize = 8;
 const HASH_TAG_MASK: u64 = 0xffff << 48;
 

@@ -46,7 +46,8 @@ impl IndexPrefetcher {
         }
     }
 
-    /// Adds a lookup that will need the last leaf with entries for `key`, and their rows in `heap`.
+    /// Adds an upcoming lookup to the batch. Prefetching for it covers the last leaf that has entries for `key`, and
+    /// the rows of those entries in `heap`.
     pub fn add_key(&mut self, tree: &Arc<BTree>, key: &[u8], heap: Option<&Arc<Heap>>) {
         self.add_scan(tree, KeyRange::prefix(key), Direction::Backward, heap);
     }

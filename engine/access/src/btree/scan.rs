@@ -104,7 +104,7 @@ impl KeyRange {
         )
     }
 
-    /// Returns the inclusive lower bound, which is empty if the range has none.
+    /// Returns the inclusive lower bound, or an empty slice if the range has none.
     pub(super) fn start(&self) -> &[u8] {
         self.low.as_deref().unwrap_or_default()
     }
@@ -170,7 +170,7 @@ pub struct BTreeScan {
     /// The head (the prefix stored in the tree) of the last group of long keys that the scan has read. Only keys read
     /// since the scan started moving forward count.
     last_long_key_head: Vec<u8>,
-    /// Counts the right links followed since the scan started moving forward.
+    /// Counts the right links followed since the scan started moving forward, to detect a cycle in a corrupt index.
     cycle_detector: CycleDetector,
     read_ahead: ReadAhead,
 }
@@ -209,7 +209,7 @@ impl Continuation {
 }
 
 impl BTreeScan {
-    /// Creates a scan over `range`, which can start at either end.
+    /// Creates a scan over `range`. The scan can start at either end of the range.
     pub fn new(tree: Arc<BTree>, range: KeyRange) -> Self {
         Self {
             tree,
@@ -244,8 +244,8 @@ impl BTreeScan {
         (self.state, self.read_ahead) = (ScanState::NotStarted, ReadAhead::default());
     }
 
-    /// Sets whether to skip copying keys; call this before the first entry of a range. A scan that omits keys provides
-    /// only [`BTreeScan::tids`], and cannot skip, mark or change direction.
+    /// Sets whether to skip copying keys; call this before reading the first entry of a range. A scan that omits keys
+    /// provides only [`BTreeScan::tids`], and cannot skip entries, mark its position or change direction.
     #[inline]
     pub fn set_omit_keys(&mut self, omits: bool) {
         self.batch.omits_keys = omits;
@@ -523,7 +523,8 @@ impl BTreeScan {
         })
     }
 
-    /// Finds the leaf with the last entry below `before`, and copies its entries in the range in descending order.
+    /// Finds the leaf with the last entry below `before`, and copies those of its entries that are in the scan's range
+    /// into the batch, in descending order.
     fn load_batch_backward(&mut self, before: Option<&[u8]>) -> PgResult<Continuation> {
         self.batch.clear();
         self.batch.vacuum_cycle = self.tree.vacuum_cycle();

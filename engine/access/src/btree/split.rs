@@ -14,7 +14,7 @@ use crate::btree::node::{
 use crate::btree::unique::key_may_continue_right;
 use crate::btree::{BTree, META_ROOT_OFFSET, decode_root, encode_root};
 
-/// The MTR space needed for a split: the complete right half, plus a little.
+/// The mini-transaction (MTR) space needed for a split: the complete right half, plus a small overhead.
 const SPLIT_MTR_BYTES: usize = 2 * PAGE_BYTES;
 
 /// The fill factor of the left node after a split, in percent, when entries arrive in ascending order.
@@ -22,7 +22,7 @@ const ASCENDING_FILL_PERCENT: usize = 90;
 
 impl BTree {
     /// Splits a node so that an item of `item_len` bytes for `key` will fit. Does nothing if the split is no longer
-    /// appropriate. The caller must retry in either case.
+    /// appropriate. The caller must retry its insertion in either case.
     pub(super) fn split(&self, block: BlockNo, key: &[u8], item_len: usize) -> PgResult<()> {
         let pin = self.pin(block)?;
         let (new_block, new_pin) = self.allocate_block()?;

@@ -1,8 +1,9 @@
 //! Insertion into unique indexes.
 //!
 //! Before the entry is inserted, all leaves that can hold an equal key (usually one) are latched together and searched.
-//! The liveness of rows with an equal key is checked with no latch held, because that may fetch pages or wait. A row
-//! found dead stays dead until vacuum frees its TID, so the search is repeated until it finds no unchecked row.
+//! The liveness of rows with an equal key is checked with no latch held, because that may fetch pages or wait. The
+//! search is then repeated until it finds no row that still needs checking. A row found dead need not be checked again,
+//! since it stays dead until vacuum frees its TID.
 
 use redoubt_buffer::{LatchHandle, Mtr};
 use redoubt_error::PgResult;
@@ -42,7 +43,7 @@ struct LatchedLeaves<'p> {
 struct EqualEntries {
     /// The TIDs of the entries, in ascending order.
     tids: Vec<Tid>,
-    /// The slot that follows the last entry with the key, on the last of the leaves.
+    /// The slot after the last entry with the key, on the last of the latched leaves.
     end_slot: u16,
     /// The page ID and LSN of the leaf that was searched, if only one leaf can hold the key.
     single_leaf: Option<(PageId, Lsn)>,
@@ -290,8 +291,8 @@ impl BTree {
         }
     }
 
-    /// Latches all leaves that can hold entries with this key. `found` holds the leaves from the previous attempt, and
-    /// is updated if they have changed.
+    /// Latches all leaves that can hold entries with this key. `found` holds the leaves that the previous attempt
+    /// found, and is updated if the key's leaves have changed since.
     fn latch_leaves_for_key(
         &self,
         key: &[u8],

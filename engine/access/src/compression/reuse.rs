@@ -20,7 +20,7 @@ const MAX_VALUE_BYTES: usize = 1 << 20;
 thread_local! {
     /// The total size in bytes of [`COMPRESSED_CACHE`], or `None` if no [`CompressionReuseGuard`] is active.
     static CACHED_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
-    /// The cached compressed forms, each with the hash of its value, most recent first.
+    /// The cached compressed values, each with the hash of its uncompressed form, most recent first.
     static COMPRESSED_CACHE: RefCell<VecDeque<(u64, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
 

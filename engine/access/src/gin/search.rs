@@ -12,15 +12,15 @@ use std::collections::BinaryHeap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The maximum number of keys in one search that are read incrementally, since each holds a copy of a leaf. The TID
-/// lists of further keys are read into memory.
+/// The maximum number of keys in one search whose TID lists are read incrementally, since the scan for each such key
+/// holds a copy of a leaf. The TID lists of further keys are read into memory.
 const MAX_OPEN_SCANS: usize = 256;
 
 /// A search that returns, in TID order, the rows that may satisfy a set of queries. The caller must hold a snapshot.
 pub struct GinSearch {
     rows: TidStream,
     resume_tid: Tid,
-    /// Whether no part of the queries was omitted and no key was truncated.
+    /// Whether the search evaluates the queries in full: no part of them was omitted, and no key was truncated.
     pub covers_whole_query: bool,
 }
 
@@ -111,7 +111,7 @@ enum TidStream {
 }
 
 impl TidStream {
-    /// Returns the first TID at or after `from`, which must be greater than the previous result.
+    /// Returns the first TID at or after `from`. `from` must be greater than the TID that the previous call returned.
     fn seek(&mut self, from: Tid) -> PgResult<Option<Tid>> {
         match self {
             TidStream::Scan(scan, key) => scan.skip_to(key, from),

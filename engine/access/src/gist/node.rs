@@ -39,7 +39,7 @@ pub(super) struct NodeHeader {
     /// The node's split LSN (PostgreSQL's NSN). Each split of the node sets it above the LSN that the parent's page had
     /// until then. It lets a search detect that the node was split after the search read the parent.
     pub(super) split_lsn: u64,
-    /// The next transaction ID at the time of the node's deletion.
+    /// The next unassigned transaction ID at the time when the node was deleted.
     pub(super) deletion_xid: Xid,
 }
 

@@ -82,7 +82,8 @@ impl Gist {
         }
     }
 
-    /// Inserts the item if that needs no more new blocks than `blocks`. Returns the number of blocks needed.
+    /// Inserts the item if the new blocks in `blocks` are enough for it. Returns the number of new blocks that the
+    /// insertion needs.
     fn try_insert(
         &self,
         columns: &GistColumns,
@@ -132,7 +133,7 @@ impl Gist {
     }
 }
 
-/// Returns the number of new blocks that the changes below `height` use.
+/// Returns the number of new blocks that the first `height` changes, counted from the leaf upward, need.
 fn new_block_count_below_level(changes: &[NodeChange], height: usize) -> usize {
     changes[..height].iter().map(NodeChange::new_block_count).sum()
 }

@@ -60,8 +60,8 @@ impl BlockRows {
         Ok(roots.len())
     }
 
-    /// Copies the visible version of each HOT chain in `roots`. If it is called again after it reported a missing
-    /// transaction status page, it resumes where it stopped.
+    /// Copies the visible version of each HOT chain in `roots`. If this function reports a missing transaction status
+    /// page and is called again, it resumes where it stopped.
     #[inline(never)]
     fn copy_visible_rows(
         &mut self,
@@ -100,7 +100,7 @@ impl BlockRows {
         self.rows.len().saturating_sub(self.consumed_count)
     }
 
-    /// Consumes the next entry, and returns its row if it has a visible one.
+    /// Advances to the next index entry, and returns its row if that has a visible version.
     #[inline]
     pub fn pop(&mut self) -> Option<(Tid, PartialTuple<'_>)> {
         let &(tid, start, end) = self.rows.get(self.consumed_count)?;
@@ -108,7 +108,7 @@ impl BlockRows {
         Some((tid, TupleRef::new(&self.bytes[start as usize..end as usize])?.into()))
     }
 
-    /// Returns the row of the most recently consumed entry.
+    /// Returns the row of the index entry that was most recently consumed.
     #[inline]
     pub fn current(&self) -> Option<PartialTuple<'_>> {
         let &(_, start, end) = self.rows[..self.consumed_count].last()?;

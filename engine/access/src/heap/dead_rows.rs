@@ -12,7 +12,7 @@ pub(super) struct DeadRows<'a> {
     rows: &'a [Tid],
     first_block: u32,
     blocks_per_range: u32,
-    /// The index in `rows` at which each range starts, followed by the end of the last range.
+    /// The index in `rows` at which each block range starts, followed by the end of the last range.
     range_starts: Vec<usize>,
 }
 

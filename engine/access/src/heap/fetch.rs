@@ -192,8 +192,8 @@ impl Heap {
         Ok(found)
     }
 
-    /// Pins the block that an index entry points to, if the table still has it, and records a cache miss for
-    /// [`Heap::prefetch_after_miss`].
+    /// Pins the block that an index entry points to, if the table still has it. If the block was not in the buffer
+    /// pool, records that for [`Heap::prefetch_after_miss`].
     #[inline]
     pub(super) fn pin_indexed_block<Row>(
         &self,
@@ -305,8 +305,8 @@ impl Heap {
         }
     }
 
-    /// Copies the row version at `tid` without checking visibility. It must be visible to some snapshot, or its TOAST
-    /// values may already have been removed.
+    /// Copies the row version at `tid` without checking visibility. The version must be visible to some snapshot, since
+    /// otherwise its TOAST values may already have been removed.
     ///
     /// # Errors
     /// Returns any error from the volume.

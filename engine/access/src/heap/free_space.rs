@@ -39,8 +39,8 @@ struct FreeSpaceState {
 }
 
 impl FreeSpaceMap {
-    /// Records the free space of a block, and returns a block of the same group with `needed_bytes` free, if one is
-    /// known.
+    /// Records the free space of a block, and returns a block with `needed_bytes` free from the same group of the
+    /// free-space map, if one is known.
     pub(super) fn record_and_find(
         &self,
         block: BlockNo,
@@ -53,7 +53,8 @@ impl FreeSpaceMap {
         state.find_in_group(group, required_category(needed_bytes)?)
     }
 
-    /// Returns up to `count` blocks, from `first` to the end of its group, that are known to have `needed_bytes` free.
+    /// Returns up to `count` blocks that are known to have `needed_bytes` free. Searches from `first` to the end of its
+    /// group in the free-space map.
     pub(super) fn find_several_in_group(
         &self,
         first: BlockNo,
@@ -76,8 +77,8 @@ impl FreeSpaceMap {
             .collect()
     }
 
-    /// Returns a block with `needed_bytes` free, looking only in the groups of blocks whose stored maximum is high
-    /// enough.
+    /// Returns a block with `needed_bytes` free. Searches only the groups of blocks whose recorded maximum free space
+    /// is high enough.
     pub(super) fn find(&self, needed_bytes: usize) -> Option<BlockNo> {
         let wanted = required_category(needed_bytes)?;
         let mut state = self.state.lock();

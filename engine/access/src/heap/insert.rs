@@ -13,7 +13,7 @@ use crate::tuple::{Tid, init_header};
 /// Options for inserting rows into a table.
 #[derive(Clone, Copy, Debug)]
 pub struct InsertOptions<'a> {
-    /// The table's TOAST options. Without them, large values are not compressed.
+    /// The table's TOAST options. If they are `None`, large values are not compressed.
     pub toast: Option<&'a super::ToastOptions>,
     /// How full insertions may make a page, in percent. The rest is reserved for updates.
     pub fillfactor: u8,
@@ -212,7 +212,8 @@ impl Heap {
         Ok(())
     }
 
-    /// Finds and latches a page on which a row of `len` bytes fits, in an MTR with space for `rows` such rows.
+    /// Finds and latches a page on which a row of `len` bytes fits, in a mini-transaction with space for `rows` such
+    /// rows.
     fn latch_page_for_insert(
         &self,
         txn: &Txn,
@@ -320,9 +321,10 @@ impl Heap {
     }
 }
 
-/// The MTR space needed to clear a block's all-visible flag and its visibility map bit.
+/// The mini-transaction (MTR) space needed to clear a block's all-visible flag and its visibility map bit.
 const CLEAR_VISIBLE_MTR_BYTES: usize = 32;
-/// The MTR space for a page full of small rows, whose redo operations are larger than the rows alone.
+/// The mini-transaction (MTR) space needed for a page full of small rows. Their redo operations take more space than
+/// the rows themselves.
 const MULTI_INSERT_MTR_BYTES: usize = 2 * PAGE_BYTES;
 
 fn insert_mtr_bytes(len: usize, rows: usize) -> usize {

@@ -72,7 +72,8 @@ impl<'a> InsertBuffer<'a> {
         self.finish_push()
     }
 
-    /// Adds a row built by [`form_tuple`], swapping `tuple` with a previously used vector.
+    /// Adds a row built by [`form_tuple`]. Takes the contents of `tuple`, and leaves a previously used vector in its
+    /// place for reuse.
     ///
     /// # Errors
     /// Same as [`Heap::multi_insert`].

@@ -196,7 +196,7 @@ impl<'a> RowQueueEntry<'a> {
         LockTag::Tuple { database, relation, block: self.tid.block, slot: self.tid.slot }
     }
 
-    /// Waits until the `busy` transactions have ended or the version has been replaced. Returns false if the caller
+    /// Waits until the `busy` transactions have ended or the row version has been replaced. Returns false if the caller
     /// chose not to wait.
     fn wait(&mut self, busy: &[Xid], wait: LockWait, action: RowAction) -> PgResult<bool> {
         if wait == LockWait::NoWait {

@@ -107,8 +107,8 @@ impl Heap {
         })
     }
 
-    /// Checks the links of the visible chunks in one block. The block is read after the snapshot was taken, so the
-    /// successors of those chunks cannot have been removed.
+    /// Checks the links between the visible TOAST chunks in one block and their successors. The block is read after the
+    /// snapshot was taken, so those successors cannot have been removed.
     fn verify_chunk_links(&self, block: u32, snapshot: &Snapshot) -> PgResult<()> {
         let (mut page, mut cache) = (Page::never_written(PageId::new(0)), VisibilityCache::default());
         page.copy_from(&self.pin_with_access(block, Access::Once)?.read());
@@ -169,7 +169,7 @@ impl Heap {
         Ok(())
     }
 
-    /// Marks one chunk as deleted, and returns the TID of the next.
+    /// Marks one TOAST chunk as deleted, and returns the TID of the next.
     fn delete_chunk(&self, txn: &Txn, xid: Xid, at: Tid, remaining_chunks: usize) -> PgResult<Tid> {
         self.pool().throttle()?;
         let pin = self.pin_chunk(at.block, remaining_chunks)?;

@@ -30,7 +30,7 @@ pub(super) fn redirect_item(slot: u16) -> [u8; 3] {
 /// The content of a slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Item<'a> {
-    /// The slot is empty, or holds bytes that no version of this code writes.
+    /// The slot is empty, or holds bytes that are not a valid item.
     Unused,
     /// The row's HOT chain continues in this one-based slot.
     Redirect(u16),

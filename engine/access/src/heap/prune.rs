@@ -42,7 +42,7 @@ impl SlotSet {
     }
 }
 
-/// The maximum MTR space needed to prune one page: one operation of a few bytes per slot.
+/// The maximum mini-transaction (MTR) space needed to prune one page: one operation of a few bytes per slot.
 pub(super) const PRUNING_MTR_BYTES: usize = 4096;
 
 /// Determines how much space a pruned page reserves for future updates: one row version for every this many slots.

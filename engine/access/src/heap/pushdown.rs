@@ -22,8 +22,8 @@ use crate::value;
 
 /// The minimum table size for pushdown. Smaller tables are better read into the buffer pool.
 const MIN_PUSHDOWN_BLOCKS: BlockNo = 1024;
-/// The number of blocks in a scan's first request for filtered pages. It is small because the scan may end early; later
-/// requests grow enough to keep all storage nodes busy.
+/// The number of blocks in a scan's first request to the storage nodes for filtered pages. It is small because the scan
+/// may end early; later requests grow enough to keep all storage nodes busy.
 const FIRST_REQUEST_BLOCKS: usize = 16;
 const MAX_REQUEST_BLOCKS: usize = 768;
 
@@ -136,7 +136,8 @@ impl Pushdown {
         self.can_filter_rows
     }
 
-    /// Returns the filter, with statistics on the work that storage has done so far.
+    /// Returns the filter that is sent to the storage nodes, with statistics on the work that they have done for it so
+    /// far.
     pub fn filtered_scan(&self) -> &FilteredScan {
         &self.filtered_scan
     }
@@ -172,7 +173,8 @@ impl FilteredPageWindow {
         Self { pushdown, first_block: 0, pages: Vec::new() }
     }
 
-    /// Returns the filtered page for a block below `end`, or `None` if the caller must read it through the buffer pool.
+    /// Returns the page that a storage node has filtered for a block below `end`, or `None` if the caller must read the
+    /// block through the buffer pool.
     pub(super) fn take_page(&mut self, heap: &Heap, block: BlockNo, end: BlockNo) -> PgResult<Option<Page>> {
         let Some(at) = block.checked_sub(self.first_block) else { return Ok(None) };
         if let Some(page) = self.pages.get_mut(at as usize) {
@@ -235,7 +237,7 @@ fn compile_condition(
     }
 }
 
-/// Compiles a conjunction, omitting the terms that storage cannot test.
+/// Compiles a conjunction into tests for the storage nodes, omitting the terms that they cannot evaluate.
 fn compile_conjunction(
     terms: &[Condition],
     on_pass: u8,

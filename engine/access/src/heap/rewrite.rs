@@ -30,7 +30,8 @@ pub struct HeapRewrite<'a> {
     txn: &'a Txn,
     options: InsertOptions<'a>,
     horizon: Horizon,
-    /// Buffers the row versions that need not be linked into an update chain, so that their new TIDs are not needed.
+    /// Buffers the row versions that need not be linked into an update chain. They can be inserted later, because their
+    /// new TIDs are not needed.
     buffer: InsertBuffer<'a>,
     /// The copied row versions that still have to be linked to the other version of their update. The key identifies
     /// the update: the original TID of its new version, and the updating transaction.
@@ -51,8 +52,8 @@ impl<'a> HeapRewrite<'a> {
         }
     }
 
-    /// Stores `row` with the MVCC header of `version`, whose old TID is `from`. `row` is a copy of that version, or is
-    /// built by [`crate::form_tuple`].
+    /// Stores `row` with the MVCC header of `version`, whose TID in the old storage is `from`. `row` is a copy of that
+    /// version, or is built by [`crate::form_tuple`].
     ///
     /// # Errors
     /// Same as [`Heap::insert`].

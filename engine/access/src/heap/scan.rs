@@ -123,7 +123,7 @@ impl HeapScan {
         }
     }
 
-    /// Prevents the scan from evicting other pages from the buffer pool, regardless of its size.
+    /// Prevents the scan from evicting other pages from the buffer pool, even if the scan is small.
     pub fn with_bulk_read(mut self) -> Self {
         self.access = Access::Once;
         self
@@ -222,8 +222,8 @@ impl HeapScan {
         Ok(Some(Tid::new(block, slot)))
     }
 
-    /// Skips the following rows of the current block as long as their stored bytes fail the conditions. Returns the
-    /// number skipped.
+    /// Skips the following rows of the current block, up to the first whose stored bytes may satisfy the conditions.
+    /// Returns the number skipped.
     pub fn skip_nonmatching_rows(&mut self, conditions: &Pushdown) -> usize {
         if self.current_slot().is_none() || self.synthetic_rows.get(0).is_some() {
             return 0;

@@ -1,6 +1,6 @@
-//! Synthetic rows that replace the rows that storage nodes have pre-aggregated
-//! (`docs/decisions/0019-storage-filters-versions.md`). They have the same keys, count, sums, minimums and maximums, so
-//! the aggregates above the scan need no special handling.
+//! Synthetic rows that stand in for the rows that storage nodes have pre-aggregated
+//! (`docs/decisions/0019-storage-filters-versions.md`). They have the same grouping keys, count, sums, minimums and
+//! maximums as the real rows, so the aggregates above the scan need no special handling.
 
 use std::ops::Range;
 

@@ -18,8 +18,8 @@ use crate::value::compressed;
 /// The row length above which values are compressed or moved out of line. Four rows of this length fit on a page, as in
 /// PostgreSQL.
 pub(super) const TOAST_THRESHOLD_BYTES: usize = 2032;
-/// The target row size when there are no [`ToastOptions`]. Catalog rows may be overwritten in place, so they are
-/// toasted only at a larger size.
+/// The target row size for catalogs and other tables without [`ToastOptions`]. Catalog rows may be overwritten in
+/// place, so they are toasted only at a larger size than other rows.
 const CATALOG_TOAST_TARGET_BYTES: usize = 4000;
 /// The minimum size of a value that is compressed or moved out of line, since that saves little on a smaller one.
 /// Smaller values are moved only if the row would otherwise not fit on a page.
@@ -62,8 +62,8 @@ pub(super) struct ToastResult {
 }
 
 impl Heap {
-    /// Toasts `row` if necessary. `old` is the version that it replaces, whose stored values are reused where they are
-    /// unchanged.
+    /// Toasts `row` if necessary. `old` is the version that `row` replaces. Its stored values are reused for the
+    /// columns that are unchanged.
     #[inline]
     pub(super) fn toast_row(
         &self,
@@ -163,8 +163,8 @@ impl<'a> RowToaster<'a> {
         }
     }
 
-    /// Moves small values out of line until the row fits on a page. The columns that prefer inline storage are moved
-    /// last.
+    /// Moves small values out of line until the row fits on a page. The values of columns that prefer inline storage
+    /// are moved last.
     fn move_short_values_out_of_line(&mut self, prefers_inline: &dyn Fn(usize) -> bool) -> PgResult<()> {
         let mut columns = Vec::from_iter(0..self.values.len());
         columns.retain(|&at| self.values[at].len() > TOAST_POINTER_BYTES);

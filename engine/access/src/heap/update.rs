@@ -29,7 +29,7 @@ pub struct UpdateOptions<'a> {
     pub key_changed: bool,
     /// Whether a column used by any index changes, so that the new version needs index entries.
     pub indexed_column_changed: bool,
-    /// The options for storing the new version on another page.
+    /// The options for inserting the new version, used if it has to be stored on another page.
     pub insert_options: InsertOptions<'a>,
 }
 

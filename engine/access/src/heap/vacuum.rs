@@ -75,7 +75,7 @@ impl Default for VacuumOptions {
 pub struct VacuumStats {
     /// The number of blocks in the table.
     pub total_pages: u32,
-    /// The number of blocks scanned. The others were known to need no work.
+    /// The number of blocks scanned. The table's other blocks were skipped because they were known to need no work.
     pub pages_scanned: u32,
     /// The number of remaining rows on the scanned blocks, which are or may be visible to some snapshot.
     pub rows_left: u64,

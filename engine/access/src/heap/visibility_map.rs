@@ -93,8 +93,8 @@ pub(super) struct BlockToModify {
 
 impl BlockToModify {
     /// Latches the block. Fails with [`AttemptFailure::Retry`] if the block has become all-visible since it was pinned,
-    /// because its visibility map page must then be pinned first. The MTR needs space for two records. Several blocks
-    /// must be latched in ascending order.
+    /// because its visibility map page must then be pinned first. `mtr` must have space for two redo records. To latch
+    /// several blocks, latch them in ascending order.
     #[inline]
     pub(super) fn latch(&self, mtr: &mut Mtr<'_>) -> Result<LatchHandle, AttemptFailure> {
         let page = mtr.latch(&self.pin);

@@ -97,7 +97,7 @@ impl VectorIndex {
     }
 
     /// Searches the HNSW graph and adds the rows of the `width` nearest nodes to `round`. If it finds fewer nodes than
-    /// that, adds all rows of the index instead and returns true.
+    /// that, adds all rows of the index instead. Returns whether it added all rows.
     pub(super) fn search_graph(
         &mut self,
         query: &[u8],
@@ -136,7 +136,8 @@ impl VectorIndex {
         Ok(())
     }
 
-    /// Links a node to its neighbours, and then links them back to it. Returns the number of levels linked.
+    /// Links a node to its neighbours, and then links the neighbours back to the node. Returns the number of levels on
+    /// which it was linked.
     fn link_node(&mut self, node: u64, vector: &[u8], m: usize, width: usize) -> PgResult<usize> {
         let mut levels = Vec::new();
         for (level, mut candidates) in

@@ -65,7 +65,8 @@ impl VectorIndex {
         )
     }
 
-    /// Adds the rows of the `probes` nearest lists to `round`. Returns true if the index has fewer lists than that.
+    /// Adds the rows of the `probes` IVFFlat lists nearest to `query` to `round`. Returns true if the index has fewer
+    /// lists than `probes`.
     pub(super) fn search_lists(
         &mut self,
         query: &[u8],

@@ -6,7 +6,8 @@ use redoubt_page::filter::{Comparison, LENGTH_PREFIXED, UNUSED_TAG};
 
 use super::*;
 
-/// Returns, for each tag, the number of bytes that follow it, as [`ValueReader::skip`] would skip them.
+/// Returns, for each type tag of a stored value, the number of bytes that follow the tag, as [`ValueReader::skip`]
+/// would skip them.
 pub(crate) fn lengths_by_tag() -> [u8; 256] {
     let length = |tag: usize, filler: u8| {
         let mut value = [filler; 128];
@@ -16,7 +17,8 @@ pub(crate) fn lengths_by_tag() -> [u8; 256] {
     std::array::from_fn(|tag| if length(tag, 0) == length(tag, 1) { length(tag, 0) } else { LENGTH_PREFIXED })
 }
 
-/// Returns the range of tags that a value with this tag can be compared with, and the comparison method.
+/// Returns the range of type tags of the stored values that a value with this tag can be compared with, and the
+/// comparison method.
 pub(crate) fn comparison_for_tag(tag: u8) -> Option<(RangeInclusive<u8>, Comparison)> {
     Some(match tag {
         TAG_FALSE | TAG_TRUE => (TAG_FALSE..=TAG_TRUE, Comparison::Tag),

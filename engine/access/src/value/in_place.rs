@@ -45,7 +45,8 @@ macro_rules! overwrite {
     };
 }
 
-/// An aligned buffer for UTF-8 validation, which processes aligned bytes 16 at a time and all others one by one.
+/// An aligned buffer for UTF-8 validation, which is faster on aligned bytes: it processes them 16 at a time, and
+/// unaligned ones one by one.
 #[repr(align(16))]
 struct AlignedTextBuffer([u8; 128]);
 

@@ -9,8 +9,8 @@ use redoubt_functions::{Bound, Datum, RangeValue, Span};
 const BOUND_INFINITE: u8 = 0;
 const BOUND_INCLUSIVE: u8 = 1;
 const BOUND_EXCLUSIVE: u8 = 2;
-/// A marker byte that is followed by the name of the bounds' collator, as text, and then by the bounds. Added in
-/// format 7.
+/// A marker byte that is followed by the name of the collator for the range's bounds, as text, and then by the bounds.
+/// Added in data format 7.
 const COLLATOR_MARKER: u8 = 3;
 
 pub(super) fn encode(value: &RangeValue, body: &mut Vec<u8>, depth: u32) -> PgResult<()> {

@@ -63,7 +63,7 @@ fn search(tree: &Arc<BTree>, point: u32, width: usize) -> impl Iterator<Item = T
     std::iter::from_fn(move || search.next_tid().unwrap())
 }
 
-/// Returns how many of `points` a narrow search fails to find.
+/// Returns how many of `points` are not found by a search with a small number of candidates.
 fn count_missed(tree: &Arc<BTree>, points: Range<u32>) -> usize {
     points.filter(|point| search(tree, *point, 12).next().map(|row| row.block) != Some(*point)).count()
 }

@@ -1,5 +1,5 @@
-//! Tests values longer than a page, which are stored in chunks, shared between row versions, and removed with the last
-//! of them.
+//! Tests values longer than a page. They are stored in chunks, shared between row versions, and removed with the last
+//! version that points to them.
 
 use std::sync::Arc;
 use std::thread;

@@ -187,7 +187,7 @@ fn races_leave_one_row_per_key() {
     index.check().unwrap();
     volume.assert_pool_matches(engine.pool());
 
-    /// Inserts, updates or deletes a few rows. Returns false if it lost a race for a key.
+    /// Inserts, updates or deletes a few rows. Returns false if another transaction took one of the keys first.
     fn modify_random_rows(txn: &Txn, heap: &Arc<Heap>, index: &BTree, rng: &mut TestRng) -> PgResult<bool> {
         for _ in 0..=rng.next_below(3) {
             let id = rng.next_below(KEY_COUNT) as i64;

@@ -33,7 +33,8 @@ pub(crate) struct FunctionMatch {
     pub arg_index_by_param: Option<Vec<Option<usize>>>,
     /// Parameters from this index on are elements of the VARIADIC array.
     pub variadic_start: Option<usize>,
-    /// Whether another function in the same schema accepts the same arguments, through defaults or VARIADIC.
+    /// Whether the call is ambiguous, because another function in the same schema accepts the same arguments through
+    /// defaults or VARIADIC.
     pub is_ambiguous: bool,
 }
 
@@ -251,8 +252,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Resolves a one-argument call of a type name as a cast, if the cast is binary-compatible or goes through text
-    /// I/O.
+    /// Resolves a call `typename(x)` as a cast, if the cast is binary-compatible or goes through text I/O. Returns the
+    /// target type.
     fn try_call_as_cast(&mut self, name: &ast::ObjectName, source: Oid) -> PgResult<Option<Oid>> {
         let found = match self.schema_qualifier(name)? {
             Some(schema) => {

@@ -7,8 +7,8 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_functions::types;
 use std::sync::Arc;
 
-/// Matches `count` arguments in the given notation against a function. Returns the candidate with its declared types,
-/// or `None` if they do not fit.
+/// Matches a call's `count` arguments, positional or named, against a function's parameters. Returns the function as a
+/// candidate with its declared parameter types, or `None` if the arguments do not fit.
 pub(crate) fn match_arguments(
     proc: &Arc<PgProc>,
     count: usize,

@@ -12,8 +12,8 @@ use redoubt_sql::tree::{Ident, OpName};
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// Builds the call for `left symbol right` or `symbol right` (`make_op`). The position arguments locate the
-    /// operator and its operands in the source.
+    /// Builds the operator call for `left symbol right` or `symbol right` (PostgreSQL's `make_op`). The position
+    /// arguments locate the operator and its operands in the SQL text.
     pub(crate) fn make_op(
         &mut self,
         name: &OpName,

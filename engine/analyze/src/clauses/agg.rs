@@ -15,10 +15,11 @@ use redoubt_version::Leniency;
 use std::cell::RefCell;
 
 /// A GROUPING call that cannot be resolved until the GROUP BY clause of its query level has been analyzed. Until then,
-/// `Expr::Grouping::keys` holds only the call's index.
+/// `Expr::Grouping::keys` holds only the index of this pending call.
 #[derive(Debug)]
 pub(crate) struct GroupingCall {
-    /// The arguments, relative to the query level that the call belongs to, with their source positions.
+    /// The arguments of the GROUPING call, with their source positions. Their `levels_up` counts from the query level
+    /// that the call belongs to.
     args: Vec<(Expr, usize)>,
     /// Source position of the call.
     position: usize,
@@ -184,8 +185,8 @@ impl Analyzer<'_> {
         Ok(self.choose_by_using_rules(found, side).map(|index| &args[index]))
     }
 
-    /// Rejects grouping sets with unsortable keys in the same cases as PostgreSQL. PostgreSQL must hash such sets, and
-    /// hashing cannot order an aggregate's input.
+    /// Rejects grouping sets with unsortable keys in the same cases as PostgreSQL. PostgreSQL must compute such sets by
+    /// hashing, and hash aggregation cannot sort the input of an aggregate with DISTINCT or ORDER BY.
     fn check_unsortable_grouping_sets(&self, query: &Query) -> PgResult<()> {
         let sets = query
             .grouping_sets
@@ -208,7 +209,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// The innermost query level that any of `parts` refers to, or 0 if none (`check_agg_arguments`).
+    /// The innermost query level that any of the expressions in `parts` refers to, as a number of levels up, or 0 if
+    /// they refer to none (`check_agg_arguments`).
     fn innermost_argument_level(&self, parts: &[&Expr]) -> PgResult<usize> {
         let mut min_var: Option<usize> = None;
         let mut min_agg: Option<usize> = None;
@@ -456,7 +458,7 @@ struct UngroupedColumnChecker<'q, 'a> {
     group_exprs: &'q [&'q Expr],
     /// The plain column references that appear in every grouping set.
     common_vars: &'q [Var],
-    /// The primary key constraints that functional dependencies were derived from.
+    /// The primary key constraints that make ungrouped columns functionally dependent on the GROUP BY keys.
     constraint_deps: &'q RefCell<Vec<Oid>>,
 }
 

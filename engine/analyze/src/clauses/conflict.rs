@@ -88,7 +88,8 @@ impl Analyzer<'_> {
         Ok(result)
     }
 
-    /// Infers the arbiter indexes of ON CONFLICT. `relation` is the table that is modified after rewriting.
+    /// Infers the arbiter indexes of ON CONFLICT. `relation` is the table that the statement modifies once it has been
+    /// rewritten.
     pub(crate) fn choose_arbiters(&mut self, conflict: &mut OnConflict, relation: &Relation) -> PgResult<()> {
         if let Some(target) = conflict.target.take().filter(|wanted| wanted.constraint == 0) {
             conflict.arbiter_indexes = self.infer_arbiter_indexes(&target, relation)?;

@@ -16,13 +16,13 @@ pub(crate) struct RecursiveCteState {
     name: Arc<str>,
     /// The column aliases.
     aliases: Vec<ast::Ident>,
-    /// Output columns, known when the non-recursive term has been analyzed.
+    /// The names and types of the CTE's output columns. They are known once the non-recursive term has been analyzed.
     columns: Option<(Vec<Arc<str>>, Vec<ColumnType>)>,
-    /// The reason why the query may not refer to itself, such as not being a UNION.
+    /// The reason why the CTE's query may not refer to itself, for example that the query is not a UNION.
     recursion_error: Option<&'static str>,
     /// A clause on the UNION that recursive queries do not support, with its source position.
     unsupported_clause: Option<(&'static str, Option<usize>)>,
-    /// Whether the CTE's own nested WITH clause is being analyzed.
+    /// Whether the analyzer is currently inside a WITH clause that is nested in this CTE's query.
     in_nested_with: bool,
     /// Number of self-references seen.
     self_reference_count: usize,
@@ -33,7 +33,7 @@ pub(crate) struct RecursiveCteState {
 
 /// The result of looking up a CTE by name.
 enum CteLookup {
-    /// An already analyzed CTE, with its index in the level's list.
+    /// A CTE that is already analyzed, with its index among the CTEs of its query level.
     Analyzed(usize),
     /// The CTE currently being analyzed.
     Current,
@@ -180,7 +180,8 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Records whether the analyzer is inside the nested WITH clause of a possibly recursive CTE.
+    /// Records whether the analyzer is currently inside a WITH clause that is nested in the body of a possibly
+    /// recursive CTE.
     fn set_in_nested_with(&mut self, in_with: bool) {
         let above = self.levels.len() - 2;
         if let Some(recursion) = self.levels[above].scope.recursive_ctes.last_mut() {
@@ -376,7 +377,8 @@ impl Analyzer<'_> {
         Ok(columns)
     }
 
-    /// Forbids recursive references in those inputs of INTERSECT and EXCEPT that do not allow them.
+    /// Forbids recursive CTE references in an operand of INTERSECT ALL or EXCEPT ALL, and in the right operand of
+    /// EXCEPT.
     pub(crate) fn forbid_recursion_in_operand(&mut self, operation: &ast::SetOperation, right: bool) {
         let blocked = match operation.op {
             ast::SetOperator::Intersect if operation.all => Some("INTERSECT"),
@@ -406,7 +408,7 @@ fn non_recursive_target_position(query: &ast::DmlStatement, index: usize) -> Opt
     }
 }
 
-/// The reason why a query may not refer to itself, if any.
+/// The reason why a CTE's query does not have a form that allows it to refer to itself, or `None` if it does.
 fn recursion_form_error(query: &ast::DmlStatement) -> Option<&'static str> {
     match query {
         ast::DmlStatement::Select(_) if top_level_union(query).is_some() => None,

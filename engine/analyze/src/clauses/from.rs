@@ -115,7 +115,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Sets the flags that control whether FROM items to the right may refer to `items`.
+/// Sets `lateral_only` and `lateral_ok` on `items`. These flags control whether later FROM items may refer to them.
 pub(crate) fn set_lateral(items: &mut [NamespaceItem], lateral_only: bool, lateral_ok: bool) {
     for item in items {
         item.lateral_only = lateral_only;

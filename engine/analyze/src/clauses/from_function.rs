@@ -18,7 +18,7 @@ use std::sync::Arc;
 struct FunctionColumns {
     names: Vec<Arc<str>>,
     columns: Vec<ColumnType>,
-    /// The type of a whole row: a composite, RECORD, or 0 for a plain value.
+    /// The type of the function's whole result row: a composite type, RECORD, or 0 if the function returns a scalar.
     row_type: Oid,
 }
 

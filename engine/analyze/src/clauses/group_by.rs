@@ -169,7 +169,8 @@ impl Analyzer<'_> {
         Ok(vec![keys.len() - 1])
     }
 
-    /// Resolves the keys of PARTITION BY, by SQL99's rules.
+    /// Resolves the keys of a window's PARTITION BY. As in SQL99, each key is an expression, never an output column's
+    /// name or number.
     pub(crate) fn transform_partition_clause(
         &mut self,
         raw: &[ast::Expr],

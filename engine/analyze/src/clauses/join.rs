@@ -214,7 +214,7 @@ impl Analyzer<'_> {
         Ok(side)
     }
 
-    /// Adds the join's range-table entry. Its name is visible only if it has an alias.
+    /// Adds the join's range-table entry. The join can be referenced by name only if it has an alias.
     fn add_join(&mut self, join: &ast::Join, mut columns: NamedColumns) -> PgResult<NamespaceItem> {
         let alias = join.alias.as_ref();
         let name: Arc<str> = alias.map_or_else(|| "unnamed_join".into(), |alias| alias.name.name.clone());

@@ -29,7 +29,8 @@ pub fn null_unless_row_present(rt: usize, levels_up: usize, value: Expr) -> Expr
     Expr::Case { arg: None, whens: vec![(make_row_presence_test(rt, levels_up), value)], otherwise, ty }
 }
 
-/// Builds a test for whether a table's entry has a row. It checks `tableoid`, which is set even in an all-NULL row.
+/// Builds a test for whether a table's range-table entry has a row. It checks `tableoid`, which is not NULL even if all
+/// of the row's columns are.
 pub(crate) fn make_row_presence_test(rt: usize, levels_up: usize) -> Expr {
     let table =
         make_var(rt, TABLEOID_ATTNO, system_column_type(TABLEOID_ATTNO), levels_up, Position::default());
@@ -100,7 +101,8 @@ impl Analyzer<'_> {
         Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)))
     }
 
-    /// Adds the OLD and NEW entries. A table that is already named `old` or `new` keeps that name.
+    /// Adds the range-table entries for OLD and NEW in RETURNING. If the statement already has a table named `old` or
+    /// `new`, that name keeps referring to the table.
     fn add_old_and_new(&mut self, aliases: &[ast::ReturningAlias]) -> PgResult<()> {
         for ast::ReturningAlias { is_old, name: ast::Ident { name, .. }, pos } in aliases {
             let row = if *is_old { ReturningRelation::Old } else { ReturningRelation::New };
@@ -150,7 +152,7 @@ pub(crate) fn find_returning_entry(rtable: &[RangeTblEntry], what: ReturningRela
     rtable.iter().position(|entry| entry.kind == RteKind::Returned(what))
 }
 
-/// Updates the columns of OLD and NEW to match the query's current target.
+/// Updates the columns of RETURNING's OLD and NEW entries to match the relation that the query currently modifies.
 pub(crate) fn sync_old_and_new_columns(query: &mut Query) {
     let Some(target) = query.result_relation else { return };
     for rt in 0..query.rtable.len() {

@@ -51,8 +51,8 @@ impl Analyzer<'_> {
         Ok(added)
     }
 
-    /// Appends the SEARCH and CYCLE columns to a recursive reference. They have no names yet, so that `*` and joins
-    /// omit them.
+    /// Appends the SEARCH and CYCLE columns to the range-table entry of a CTE's reference to itself. The columns have
+    /// no names yet, so that `*` and joins omit them.
     pub(crate) fn reserve_search_cycle_columns(&mut self, rt: usize) {
         let types = Vec::from_iter(self.search_cycle_columns_of_entry(0, rt).iter().map(|(_, ty)| *ty));
         let entry = &mut self.current_level().rtable[rt];
@@ -158,7 +158,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Builds the breadth-first sequence column `ROW(depth, fields)` at index `at`.
+    /// Builds the column that SEARCH BREADTH FIRST adds at column index `at`. Its value is `ROW(depth, fields)`.
     fn make_depth_column(&self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<SearchCycleColumn> {
         let number = |value| make_const(Datum::Int8(value), types::INT8);
         let with = |depth| make_row([depth].into_iter().chain(fields.clone()).collect());
@@ -176,7 +176,8 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Builds the path column at index `at`: an array with `ROW(fields)` for each row visited.
+    /// Builds the path column that SEARCH or CYCLE adds at column index `at`: an array with `ROW(fields)` for each row
+    /// visited.
     fn make_path_column(
         &mut self,
         name: Arc<str>,

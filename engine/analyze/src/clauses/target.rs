@@ -121,7 +121,7 @@ impl Analyzer<'_> {
         self.expand_composite_value(value)
     }
 
-    /// Expands a composite value that is not the whole row of a FROM item into its fields.
+    /// Expands a composite value into its fields. Used for values other than a whole-row reference to a FROM item.
     fn expand_composite_value(&mut self, value: Expr) -> PgResult<Vec<(Arc<str>, Expr)>> {
         let ty = value.ty();
         if ty.type_oid == types::RECORD {

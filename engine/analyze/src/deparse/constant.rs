@@ -9,11 +9,11 @@ use redoubt_functions::{Datum, io, types};
 /// When to print a `::type` label after a constant.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TypeLabel {
-    /// Never prints the type, because an enclosing cast gives it.
+    /// Never prints the type, because the constant is inside a cast that already names the type.
     Never,
     /// Prints the type only if the literal alone would be parsed as another type.
     IfNeeded,
-    /// Always prints the type, because a bare number would be parsed as a column number.
+    /// Always prints the type. Used where a bare number would be parsed as an output column number.
     Always,
 }
 

@@ -163,8 +163,8 @@ impl Printer<'_> {
         Ok(type_oid == types::RECORD || self.context.catalog.require_type_info(type_oid)?.typtype == 'c')
     }
 
-    /// Prints a column reference. Returns the column name, which is the default name of an output column with this
-    /// value, or `None` for a whole-row reference.
+    /// Prints a column reference. Returns the column's name, which an output column with this value would get by
+    /// default. Returns `None` for a whole-row reference.
     pub(super) fn print_variable(&mut self, var: &Var, top_level: bool) -> PgResult<Option<String>> {
         if let Some(column) = self.find_join_column(&Expr::Var(*var)) {
             self.print_join_column(&column);
@@ -379,7 +379,8 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Prints a list item so that a whole-row reference is not expanded to its columns when parsed again.
+    /// Prints one item of an expression list. A whole-row reference is written in a form that is not expanded to its
+    /// columns when the text is parsed again.
     pub(super) fn print_list_item(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
             Expr::Var(var) => self.print_variable(var, true).map(|_| ()),

@@ -226,7 +226,8 @@ impl Printer<'_> {
         self.print_column_aliases(names, &own_names)
     }
 
-    /// Prints the column aliases of a subquery, VALUES or CTE, if they were written or differ from the column names.
+    /// Prints the column aliases of a subquery, VALUES or CTE, if the query specified them or they differ from the
+    /// column names.
     fn print_entry_column_aliases(
         &mut self,
         entry: &RangeTblEntry,

@@ -18,7 +18,7 @@ use crate::query::{Expr, FromItem, Query};
 use redoubt_error::PgResult;
 use std::sync::Arc;
 
-/// The join column names visible at the current print position, for one query level.
+/// The names of join columns, for one query level, that are visible in the part of the query being printed.
 #[derive(Default)]
 pub(super) struct JoinNames {
     /// The columns of each aliased join, except for the joins that enclose the part of the query being printed.
@@ -36,7 +36,7 @@ struct AliasedJoin {
     columns: JoinColumns,
 }
 
-/// A join's output column, whose name is printed in place of the expression that defines it.
+/// An output column of a join. The deparser prints its name in place of the expression that defines the column.
 pub(super) struct JoinColumn {
     /// The join's alias.
     pub join_alias: Option<String>,
@@ -49,7 +49,7 @@ pub(super) struct JoinColumn {
 type EntryNames = [(Option<String>, Vec<Arc<str>>)];
 
 impl JoinNames {
-    /// Builds the names visible to the clauses outside FROM.
+    /// Collects the names of join columns that are visible to the query's clauses outside FROM.
     pub(super) fn for_query(query: &Query, entries: &EntryNames) -> JoinNames {
         let mut names = JoinNames::default();
         for item in &query.jointree.items {
@@ -60,7 +60,7 @@ impl JoinNames {
         names
     }
 
-    /// Finds the outermost joins in `item` that have an alias, and adds their columns.
+    /// Finds the outermost joins in `item` that have an alias, and records each with its columns in `aliased_joins`.
     fn add_aliased_joins(&mut self, item: &FromItem, query: &Query, entries: &EntryNames) {
         let FromItem::Join { left, right, rt, .. } = item else { return };
         match entries[*rt].0.clone() {
@@ -219,7 +219,7 @@ impl Printer<'_> {
         result
     }
 
-    /// Calls `print` with the columns of `items` added to those that unqualified names can refer to.
+    /// Calls `print` while unqualified names can also refer to the columns of the FROM items `items`.
     pub(super) fn with_extra_items_visible(
         &mut self,
         items: &[&FromItem],

@@ -12,7 +12,8 @@ use redoubt_functions::Oid;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// The range-table entries and clauses that the variables of one query level refer to.
+/// The range-table entries and clauses that the column references of one query level refer to, as the deparser needs
+/// them.
 pub(super) struct DeparseScope {
     /// For each range-table entry, its printed name (if any) and its column names.
     pub entries: Vec<(Option<String>, Vec<Arc<str>>)>,
@@ -22,15 +23,16 @@ pub(super) struct DeparseScope {
     pub windows: Vec<WindowClause>,
     /// The query's grouping keys, used to print GROUPING calls.
     pub group_by: Vec<SortGroup>,
-    /// The target list that windows and grouping keys refer to; empty if there are none.
+    /// The target list that windows and grouping keys refer to. Empty if the query has neither windows nor grouping
+    /// keys.
     pub targets: Vec<TargetEntry>,
     /// The names of the output columns of the query's joins.
     pub joins: JoinNames,
-    /// The subqueries of the range-table entries that have columns of type `record`.
+    /// The subqueries in the range table that have a column of type `record`, each with its range-table index.
     pub record_subqueries: Vec<(usize, Query)>,
     /// The queries of the CTEs that have columns of type `record`.
     pub record_ctes: Vec<(usize, Query)>,
-    /// The range-table entry that represents `MERGE_ACTION()`.
+    /// The index of the range-table entry that represents `MERGE_ACTION()`.
     pub merge_action: Option<usize>,
 }
 

@@ -108,7 +108,8 @@ fn can_omit_predicate_parens(parent: &Expr) -> bool {
     matches!(parent_kind(parent), ParentKind::Boolean | ParentKind::Delimited)
 }
 
-/// Whether an operator expression needs no parentheses. Only the precedence of the arithmetic operators is relied on.
+/// Whether an operator expression needs no parentheses as an operand of `parent`. Precedence is taken into account only
+/// between the arithmetic operators `+`, `-`, `*`, `/` and `%`.
 fn can_omit_operator_parens(expr: &Expr, parent: &Expr) -> bool {
     if parent_kind(parent) != ParentKind::Operator {
         return can_omit_predicate_parens(parent);

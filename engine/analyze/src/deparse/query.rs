@@ -8,8 +8,8 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Printer<'_> {
-    /// Prints a query. `columns` overrides the names of its output columns. `names_matter` says whether the output
-    /// columns can be referenced by name.
+    /// Prints a query. `columns` overrides the names of its output columns. `names_matter` is true if anything can
+    /// refer to the output columns by name.
     pub(super) fn print_query(
         &mut self,
         query: &Query,
@@ -212,7 +212,8 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Prints a key of ORDER BY or DISTINCT ON, where an unqualified name resolves to an output column first.
+    /// Prints a key of ORDER BY or DISTINCT ON. It takes into account that in these clauses an unqualified name
+    /// resolves to an output column first.
     fn print_output_key(
         &mut self,
         query: &Query,
@@ -243,8 +244,8 @@ impl Printer<'_> {
         printed
     }
 
-    /// Prints a key of GROUP BY, where an unqualified name resolves to an output column rather than a column of an
-    /// outer query.
+    /// Prints a GROUP BY key. A merged join column of an outer query is not printed by name, because in GROUP BY an
+    /// unqualified name would resolve to an output column first.
     fn print_group_key(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let expr = &query.target_list[key.target].expr;
         match self.find_join_column(expr) {
@@ -398,7 +399,8 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Returns an operand of a set operation without its casts to the common types, which analysis adds again.
+    /// Returns an operand of a set operation without its casts to the operation's result types. They need not be
+    /// printed, because analyzing the text adds them again.
     fn without_common_casts(&mut self, arm: &Query) -> Query {
         let mut arm = arm.clone();
         self.scopes.push(self.build_scope(&arm));

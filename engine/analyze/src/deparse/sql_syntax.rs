@@ -115,7 +115,8 @@ impl Printer<'_> {
         Ok(true)
     }
 
-    /// Prints arguments separated by keywords, followed by an optional FOR length.
+    /// Prints the arguments of a call in special SQL syntax, each followed by its keyword. Ends with `FOR length` if a
+    /// length is given.
     fn print_keyword_arguments(
         &mut self,
         start: &str,

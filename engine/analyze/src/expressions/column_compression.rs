@@ -1,5 +1,5 @@
-//! Support for `pg_column_compression`. Values are decompressed when read, so the function gets extra arguments that
-//! locate the stored value.
+//! Support for `pg_column_compression`. Values are decompressed when read, so the function cannot inspect its argument.
+//! The analyzer passes it extra arguments that locate the stored value.
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Call, Expr, Query, RteKind, Var};
@@ -8,7 +8,7 @@ use redoubt_functions::{Datum, Oid, types};
 const PG_COLUMN_COMPRESSION_OID: Oid = 2121;
 
 impl Call {
-    /// The arguments without those that the analyzer has added.
+    /// The arguments that were written in the call, without those that the analyzer appends to `pg_column_compression`.
     pub fn explicit_args(&self) -> &[Expr] {
         if self.proc_oid == PG_COLUMN_COMPRESSION_OID { &self.args[..1] } else { &self.args }
     }

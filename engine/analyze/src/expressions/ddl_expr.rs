@@ -312,8 +312,8 @@ pub fn analyze_index_predicate(
     Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
 }
 
-/// Whether the expression was read from the catalogs, and so was validated when it was created. It is not checked
-/// again, so that a table stays usable if a function it uses is later declared mutable.
+/// Whether the expression was read from the catalogs, and so was validated when it was created. Such an expression is
+/// not checked again, so that a table stays usable if a function that it uses is later declared mutable.
 fn is_already_validated(raw: &ast::Expr) -> bool {
     matches!(raw, ast::Expr::Stored(_))
 }

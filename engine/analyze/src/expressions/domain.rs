@@ -27,7 +27,7 @@ pub fn domain_value_table(domain: &PgType, catalog: &CatalogView<'_>) -> PgResul
     })
 }
 
-/// Converts `value` to upper case in a printed condition, as PostgreSQL prints it.
+/// Converts the word `value` to the upper-case keyword VALUE in a deparsed domain constraint, as PostgreSQL prints it.
 pub(crate) fn uppercase_value_keyword(printed: &str) -> String {
     let mut out = String::with_capacity(printed.len());
     let mut rest = printed;

@@ -25,10 +25,10 @@ pub(crate) fn foldable_function(name: &str) -> Option<ScalarFn> {
     redoubt_functions::builtin(name).filter(|_| name == sql_json::FORMAT_FN_NAME)
 }
 
-/// The context in which a value is used, which determines its conversion.
+/// The role of a value in an SQL/JSON construct, which determines how the value is converted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JsonValueRole {
-    /// A member of an object or array. Treated as JSON text only with FORMAT JSON.
+    /// A member of a JSON object or array. The value is parsed as JSON text only if it has a FORMAT JSON clause.
     Member,
     /// The argument of JSON_SERIALIZE.
     SerializeArgument,

@@ -12,14 +12,15 @@ pub struct Params {
     types: Vec<Oid>,
     /// Whether types may still be inferred. If not, a parameter number beyond the list is an error.
     infers_types: bool,
-    /// Whether a CALL parameter declared `void` keeps that type, and so is not passed as an argument.
+    /// Whether a CALL parameter declared `void` keeps that type instead of having its type inferred. Such a parameter
+    /// is not passed to the procedure.
     pub(crate) keeps_void_params: bool,
     pub(crate) names: Option<Arc<VariableNames>>,
     pub(crate) values: ParamValues,
 }
 
-/// The parameter values available during analysis. Only ON CONFLICT uses them, to match its predicate against a partial
-/// index.
+/// The parameter values available during analysis. They are used only to match the WHERE clause of an ON CONFLICT
+/// target against a partial index.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum ParamValues {
     /// The values are not known, so the query must be valid for any parameter values.
@@ -46,7 +47,7 @@ impl Params {
         Params { values: ParamValues::DescribeOnly, ..self }
     }
 
-    /// Supplies the parameter values, for an analysis that will be used with these values only.
+    /// Supplies the parameter values. The analyzed query is then valid only for these values.
     pub fn with_values(self, values: &[Datum]) -> Params {
         Params { values: ParamValues::Known(values.into()), ..self }
     }
@@ -83,7 +84,7 @@ impl Params {
         &self.types
     }
 
-    /// Records a reference to `$number`, and returns its type as known so far.
+    /// Records a reference to `$number`, and returns the parameter's type as far as it is known yet.
     pub(crate) fn record_reference(&mut self, number: usize, position: usize) -> PgResult<Oid> {
         /// The highest allowed parameter number. It is above the protocol's limit of 65,535 because EXECUTE can pass
         /// more. A limit is needed because a reference to `$n` allocates memory for all lower numbers.
@@ -116,7 +117,8 @@ impl Params {
         }
     }
 
-    /// Rejects `$number` if it holds a transition table, which SQL can only name in FROM.
+    /// Rejects a reference to `$number` if that parameter holds a transition table. SQL may refer to such a table only
+    /// by name, in FROM.
     pub(crate) fn check_not_transition_table(&self, number: usize, position: usize) -> PgResult<()> {
         let mut tables = self.names.iter().flat_map(|names| &names.transition_tables);
         if tables.any(|(_, own)| *own as usize == number) {

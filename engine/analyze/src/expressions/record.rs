@@ -16,7 +16,7 @@ pub(crate) type FieldList = Vec<(Arc<str>, ColumnType)>;
 #[derive(Clone)]
 struct QueryLocation<'q> {
     queries: Vec<&'q Query>,
-    /// The analyzer's query level, counted outward from the innermost one.
+    /// The query level of the analyzer that this location starts from, counted outward from the innermost one.
     levels_up: usize,
 }
 

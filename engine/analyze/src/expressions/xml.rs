@@ -164,7 +164,8 @@ impl Analyzer<'_> {
         Ok(ColumnType { typmod, ..self.default_column_type(oid)? })
     }
 
-    /// Analyzes named XML values into an array of the names, followed by the values.
+    /// Analyzes the `value AS name` arguments of an XML function. The result is an array of all the names, followed by
+    /// the values.
     fn transform_xml_named_values(&mut self, raw: &[ast::FuncArg], what: &str) -> PgResult<Vec<Expr>> {
         let (mut names, mut args) = (Vec::new(), Vec::new());
         for arg in raw {

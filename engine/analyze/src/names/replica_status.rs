@@ -1,5 +1,5 @@
-//! Columns added to `aurora_replica_status()` after its first release. Like system columns, they must be named
-//! explicitly, so that statements written for earlier releases keep their meaning.
+//! Columns added to `aurora_replica_status()` after its first release. Like system columns, they are not included in
+//! `*` and must be named explicitly, so that statements written for earlier releases keep their meaning.
 
 use crate::analyzer::Analyzer;
 use crate::names::scope::NamespaceItem;
@@ -52,7 +52,8 @@ pub(crate) fn star_includes_column(call: &Expr, index: usize) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// Resolves an otherwise unknown column name as one of [`HIDDEN_COLUMNS`].
+    /// Resolves a column name that was not found otherwise as a hidden column of `aurora_replica_status()`
+    /// ([`HIDDEN_COLUMNS`]).
     pub(crate) fn resolve_hidden_status_column(&mut self, column: &ast::ColumnRef) -> PgResult<Option<Expr>> {
         let (found, name) = match column.parts.as_slice() {
             [name] => (self.find_replica_status_item(), name),

@@ -19,7 +19,7 @@ pub(crate) struct Scope {
     pub lateral_active: bool,
     /// The range-table index of the target of INSERT, UPDATE or DELETE.
     pub target_rt: Option<usize>,
-    /// Names of the CTEs not yet analyzed, used for an error hint.
+    /// The names of the CTEs that come later in the WITH clause and are not yet analyzed. Used for an error hint.
     pub later_cte_names: Vec<Arc<str>>,
     /// CTEs of a WITH RECURSIVE that are already visible but not yet analyzed.
     pub pending_ctes: Vec<ast::Cte>,
@@ -31,7 +31,8 @@ pub(crate) struct Scope {
     pub is_recursive_cte_body: bool,
     /// The enclosing construct that forbids a recursive reference here, if any.
     pub recursion_forbidden_by: Option<&'static str>,
-    /// The raw window definitions, parallel to the level's windows once those are analyzed.
+    /// The unanalyzed window definitions. Once they are analyzed, each has the same index as its entry in the query
+    /// level's `windows`.
     pub window_specs: Vec<ast::WindowSpec>,
     /// The unresolved GROUPING calls that belong to this query level.
     pub grouping_calls: Vec<crate::clauses::agg::GroupingCall>,
@@ -41,14 +42,16 @@ pub(crate) struct Scope {
     pub has_rule_old_and_new: bool,
 }
 
-/// A namespace item: a name that can qualify columns, or a join's merged columns.
+/// A name that a FROM item makes visible, with the columns that can be referenced through it. It may also stand for the
+/// merged columns of a join.
 #[derive(Clone, Debug)]
 pub(crate) struct NamespaceItem {
     /// The alias, or the relation's name.
     pub name: Arc<str>,
     /// The item's index in the range table of its query level.
     pub rt: usize,
-    /// The relation's OID if it has no alias, so that it can be referenced with its schema; otherwise 0.
+    /// The relation's OID if the relation has no alias, and otherwise 0. Only a relation without an alias can be
+    /// referenced by a schema-qualified name.
     pub relid: Oid,
     /// The columns that the item makes visible.
     pub columns: NamespaceColumns,
@@ -214,7 +217,8 @@ impl Analyzer<'_> {
         Err(self.missing_column_error(None, name, position))
     }
 
-    /// Whether an unqualified name is a column of this level's FROM. GROUP BY prefers such columns.
+    /// Whether an unqualified name is a column of this query level's FROM clause. GROUP BY prefers such a column to an
+    /// output column of the same name.
     pub(crate) fn is_from_column(&self, name: &str, position: usize) -> PgResult<bool> {
         Ok(self.find_unqualified(name, position, true)?.is_some())
     }
@@ -444,8 +448,8 @@ impl Analyzer<'_> {
         Ok(Expr::Var(make_var(rt, attno, ty, levels_up, Position::from_offset(position))))
     }
 
-    /// Adjusts an expression from the query `up` levels above for use in the current query, and marks its columns as
-    /// read.
+    /// Adjusts an expression that belongs to the query `up` levels above so that it can be used in the current query,
+    /// by raising its `levels_up`. Also marks its columns as read.
     pub(crate) fn adjust_outer_value(&mut self, mut value: Expr, up: usize, position: usize) -> Expr {
         let mut seen = Vec::new();
         visit::rewrite(&mut value, 0, &mut |node, depth| {

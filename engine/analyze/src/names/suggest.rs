@@ -148,7 +148,8 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Finds a range-table entry that the name could have referred to, even if it is not visible here.
+    /// Finds a range-table entry that an unresolved table name may have been meant to refer to, even if the entry is
+    /// not visible here.
     fn find_similar_entry(&self, schema: Option<&str>, name: &str) -> PgResult<Option<(usize, usize)>> {
         let cte = if schema.is_none() { self.find_cte_level(name) } else { None };
         let relid = match schema {
@@ -180,7 +181,7 @@ impl Analyzer<'_> {
 }
 
 impl FuzzyMatchState {
-    /// Scores one column against the missing name (`updateFuzzyAttrMatchState`).
+    /// Scores one column as a suggestion for the column name that was not found (`updateFuzzyAttrMatchState`).
     fn consider_column(&mut self, penalty: usize, table: &Arc<str>, column: &Arc<str>, name: &str) {
         // Dropped columns have empty names.
         if penalty > self.best_distance || column.is_empty() {

@@ -1,5 +1,5 @@
-//! Volatility of casts through text I/O. They call no function with a declared volatility, so it is derived from the
-//! types.
+//! Volatility of casts through text I/O. Such a cast calls no function with a declared volatility, so its volatility is
+//! derived from the source and target types.
 
 use super::is_immutable_with_io_check;
 use crate::query::{Call, Expr};
@@ -43,7 +43,7 @@ pub fn is_valid_in_new_definition(expr: &Expr, env: &dyn Env) -> PgResult<bool> 
     Ok(is_valid_stored_expr(expr) || env.is_immutable_when_inlined(expr)?)
 }
 
-/// Whether an expression still yields the value that it had when a row was stored.
+/// Whether evaluating an expression again is certain to yield the value that it had when a row was stored.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
@@ -92,7 +92,8 @@ fn io_steps_in_call(call: &Call) -> impl Iterator<Item = (Oid, IoStep)> {
         .filter(|&(type_oid, half)| !is_forbidden_io_step(type_oid, half))
 }
 
-/// Whether the type is a built-in scalar type whose I/O function in this direction is declared immutable.
+/// Whether the type is a built-in scalar type whose text input or output function, as selected by `half`, is declared
+/// immutable.
 pub(super) fn has_immutable_io(type_oid: Oid, half: IoStep) -> bool {
     match type_oid {
         _ if is_forbidden_io_step(type_oid, half) => false,

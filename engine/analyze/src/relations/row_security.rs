@@ -68,14 +68,15 @@ pub struct RowSecurity<'a> {
     is_enabled: bool,
     /// The tables whose policies are being expanded, outermost first.
     expanding_tables: Vec<Oid>,
-    /// Whether any table had row security enabled, so that another user may need a different plan.
+    /// Whether any table had row security enabled. If so, the same query may need a different plan for another user.
     pub depends_on_user: bool,
     /// Whether any table's policies were applied.
     pub has_applied_policies: bool,
 }
 
 impl<'a> RowSecurity<'a> {
-    /// Creates the state for `user`. If `is_enabled` is false, any query that policies would affect is rejected.
+    /// Creates the row security state for `user`. `is_enabled` is the `row_security` setting: if false, any query that
+    /// policies would affect is rejected.
     pub fn new(catalog: CatalogView<'a>, env: &'a dyn Env, user: Oid, is_enabled: bool) -> Self {
         RowSecurity {
             catalog,
@@ -196,8 +197,8 @@ struct ApplicablePolicies<'p> {
 type PolicyConditions = (Expr, Vec<(Arc<str>, Expr)>);
 
 impl ApplicablePolicies<'_> {
-    /// The conditions that filter the rows visible to a command. FOR UPDATE counts as updating, and reading a column of
-    /// the target counts as selecting.
+    /// The policy conditions that filter the rows visible to a command. SELECT FOR UPDATE is also subject to the UPDATE
+    /// policies, and a command that reads a column of its target table is also subject to the SELECT policies.
     fn security_quals(&self, command: CommandType, perms: Perms) -> PgResult<Vec<Expr>> {
         let (own, reads) = match command {
             CommandType::Select => (perms.contains(Perms::UPDATE).then_some(POLICY_CMD_UPDATE), true),

@@ -80,7 +80,7 @@ impl Rule {
         })
     }
 
-    /// Calls `f` on the actions and on the outermost subqueries of the condition.
+    /// Calls `f` on the rule's action queries, and on the outermost subqueries of the rule's condition.
     pub fn for_each_query(&mut self, f: &mut dyn FnMut(&mut Query)) {
         for action in &mut self.actions {
             if let RuleAction::Query(query) = action {

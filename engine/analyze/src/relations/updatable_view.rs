@@ -31,8 +31,9 @@ struct ViewMapping {
 }
 
 impl Analyzer<'_> {
-    /// Replaces a target view with its base relation throughout a query. `cascades` is whether a view above this one
-    /// has WITH CASCADED CHECK OPTION. Returns whether that check option applies to the views below this one.
+    /// Replaces the view that a query modifies with its base relation, throughout the query. `cascades` is whether a
+    /// view defined on top of this one has WITH CASCADED CHECK OPTION. Returns whether a cascaded check option applies
+    /// to the views underneath this one.
     pub(crate) fn rewrite_target_view(
         &mut self,
         query: &mut Query,
@@ -127,8 +128,8 @@ impl Analyzer<'_> {
         Ok(step)
     }
 
-    /// Applies the column defaults defined on a view. For a column without one, INSERT uses the base relation's
-    /// default.
+    /// Applies the column defaults defined on a view. If a view column has no default, INSERT uses the default of the
+    /// base relation's column.
     pub(crate) fn apply_view_defaults(
         &mut self,
         view: &Relation,
@@ -187,8 +188,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Expands the range-table entry of a target view into a subquery that reads the view. The conditions of any
-    /// security barrier views defined on top of it are applied in enclosing subqueries.
+    /// Expands the range-table entry of a view that a statement modifies into a subquery that reads the view. If
+    /// security barrier views are defined on top of that view, their conditions are applied in enclosing subqueries.
     pub(crate) fn expand_target_view(
         &mut self,
         entry: &mut RangeTblEntry,
@@ -208,7 +209,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Whether a table, rule or trigger can carry out the command for at least one of these columns.
+    /// Whether the relation supports the command for at least one of `columns`, by means of an underlying table, a rule
+    /// or a trigger.
     fn supports_command(
         &mut self,
         relation: &Relation,

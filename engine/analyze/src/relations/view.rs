@@ -53,8 +53,8 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// Loads a view's query. Built-in views are SQL text, whose names resolve in `pg_catalog` or else in the view's own
-    /// schema.
+    /// Loads a view's query. Built-in views are stored as SQL text, and the names in that text are looked up in
+    /// `pg_catalog` and then in the view's own schema.
     ///
     /// # Errors
     /// `42P17` for a view that references itself, which CREATE OR REPLACE VIEW can produce.
@@ -87,7 +87,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Makes a view's query use the owner's privileges, unless the view has `security_invoker`.
+/// Makes a view's query run with the privileges of the view's owner, unless the view has `security_invoker`.
 pub(crate) fn set_check_as_owner(view: &Relation, query: &mut Query) {
     if !is_security_invoker(view) {
         return set_check_as_user(view.owner, query);
@@ -97,7 +97,8 @@ pub(crate) fn set_check_as_owner(view: &Relation, query: &mut Query) {
     });
 }
 
-/// Makes a query use `role`'s privileges for everything that it reads outside of views.
+/// Makes a query use `role`'s privileges for every relation that it reads, except for the relations that it reads
+/// through views.
 pub(crate) fn set_check_as_user(role: Oid, query: &mut Query) {
     visit::for_each_query(query, 0, &mut |query, _| {
         for entry in &mut query.rtable {
@@ -121,7 +122,8 @@ pub fn without_position(error: PgError) -> PgError {
     plain
 }
 
-/// Builds a query that returns NULL for each of the view's columns. It replaces a view's reference to itself.
+/// Builds a query that returns NULL for each of the view's columns. This query stands in for the view where the view
+/// refers to itself.
 #[inline(never)]
 fn null_columns_query(view: &Relation) -> Box<Query> {
     let nulls = view.desc.attrs.iter().map(|column| TargetEntry {

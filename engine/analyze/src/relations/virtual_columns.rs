@@ -51,13 +51,13 @@ impl VirtualColumns {
         Ok(VirtualColumns { desc: table.desc.clone(), exprs })
     }
 
-    /// The expressions, each with its column's attribute number.
+    /// Returns the generation expressions, each with its column's attribute number.
     pub fn expressions(&self) -> impl Iterator<Item = &(i16, Expr)> {
         self.exprs.iter()
     }
 
-    /// The expression to read for a column, or for the whole row if `attno` is 0. Returns `None` if the stored value
-    /// should be used. `stored` builds a reference to any other column.
+    /// Returns the expression that computes a virtual column, or the whole row if `attno` is 0. Returns `None` if the
+    /// stored value should be read instead. The callback `stored` builds a reference to a non-virtual column.
     pub fn column_expr(
         &self,
         attno: i16,

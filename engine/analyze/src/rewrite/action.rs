@@ -20,7 +20,7 @@ use redoubt_version::Behavior;
 
 /// The expressions that replace a rule's references to OLD and NEW when it fires for one statement.
 pub(super) struct OldNewReplacements {
-    /// Range-table index of the statement's target, which supplies OLD.
+    /// Range-table index of the triggering statement's target table, whose columns replace references to OLD.
     target_rt: usize,
     new_values: Vec<Expr>,
     row_type: ColumnType,
@@ -136,7 +136,8 @@ impl Analyzer<'_> {
         Ok(action)
     }
 
-    /// Keeps the target of UPDATE or DELETE in the join tree only if the rule or the WHERE clause refers to its rows.
+    /// Keeps the target table of an UPDATE or DELETE in the join tree only if the rule or the statement's WHERE clause
+    /// refers to the table's rows.
     fn keep_target_if_referenced(
         &mut self,
         statement: &mut Query,
@@ -194,8 +195,9 @@ pub(crate) fn insert_select_index(query: &Query) -> Option<usize> {
     }
 }
 
-/// Renumbers the statement's tables and CTEs so that they follow those of `host`. Also replaces any unresolved DEFAULT
-/// with NULL, because a view's rules do not see the defaults of its base table.
+/// Renumbers the range-table entries and CTEs of the triggering statement so that they follow those of `host`, the rule
+/// action that receives them. Also replaces any unresolved DEFAULT with NULL, because a view's rules do not see the
+/// defaults of its base table.
 fn offset_range_table(statement: &mut Query, host: &Query) {
     fn offset_from_item(item: &mut FromItem, by: usize) {
         match item {
@@ -265,7 +267,8 @@ fn check_multiple_assignments(host: &Query, rows: &OldNewReplacements, above: us
     if reads_part { Err(not_supported_error(message)) } else { Ok(()) }
 }
 
-/// Marks as LATERAL the FROM items that referred to OLD or NEW, since they now refer to sibling items.
+/// Marks as LATERAL the FROM items of a rule action that referred to OLD or NEW. After substitution, those references
+/// point to other FROM items of the same query.
 fn mark_lateral(host: &mut Query) {
     let beside = |above| move |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth + above);
     for entry in &mut host.rtable {

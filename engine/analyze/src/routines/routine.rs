@@ -53,8 +53,8 @@ pub fn coerce_results(
     Ok(None)
 }
 
-/// Adapts a function's query to be a FROM item with the given columns. Returns `None` unless its values fit without
-/// conversion. Dropped columns become NULL.
+/// Adapts a function's query so that it can be a FROM item with the given columns. Returns `None` if any of its output
+/// values would need a conversion. Dropped columns become NULL.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.

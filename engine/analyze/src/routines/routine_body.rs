@@ -46,7 +46,7 @@ impl RoutineBody {
             .collect())
     }
 
-    /// Parses a body that an older format stored as SQL text.
+    /// Parses a routine body that an older storage format saved as SQL text.
     fn parse_legacy_text(stored: &str) -> PgResult<SqlBody> {
         // Earlier releases stored a column alias after the value, which only SELECT accepts.
         if let Some(value) = stored.strip_prefix("RETURN ") {

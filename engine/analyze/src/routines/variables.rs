@@ -1,5 +1,5 @@
-//! Parameters with names: the arguments of functions, the variables of procedural languages
-//! (PostgreSQL's `sql_fn_post_column_ref` and `resolve_column_ref` of PL/pgSQL).
+//! Named parameters: function arguments and the variables of procedural languages. Mirrors PostgreSQL's
+//! `sql_fn_post_column_ref` and PL/pgSQL's `resolve_column_ref`.
 
 use crate::analyzer::Analyzer;
 use crate::names::scope::{NamespaceItem, SYSTEM_COLUMNS};
@@ -12,11 +12,13 @@ use std::sync::Arc;
 /// The names by which a routine's statements can refer to the parameters `$1`, `$2` and so on.
 #[derive(Clone, Debug, Default)]
 pub struct VariableNames {
-    /// One entry per parameter; an empty name means unnamed. If two have the same name, the later one wins.
+    /// The name of each parameter, which is empty if it has none. If two parameters have the same name, the name refers
+    /// to the later one.
     pub names: Vec<VariableName>,
     /// How to resolve a name that also matches a column.
     pub conflict_resolution: NameConflict,
-    /// The names and numbers of the parameters that FROM can reference as tables. Each is an array of rows.
+    /// The transition tables that FROM can reference, each with its name and the number of the parameter that holds its
+    /// rows as an array.
     pub transition_tables: Vec<(Arc<str>, u32)>,
 }
 
@@ -38,7 +40,7 @@ pub struct VariableName {
     /// The name that may qualify the variable's name: that of its function, its block, or the record that it is a field
     /// of.
     pub qualifier: Arc<str>,
-    /// Whether the qualifier is required, as it is for a record's field.
+    /// Whether the name can be used only with its qualifier, as is the case for a record's field.
     pub qualified_only: bool,
     /// The unqualified name.
     pub name: Arc<str>,
@@ -51,7 +53,8 @@ pub struct VariableName {
 }
 
 impl VariableName {
-    /// An unnamed record that holds the system columns of a trigger's row, in the order of [`SYSTEM_COLUMNS`].
+    /// Builds an unnamed record variable that holds the system columns of the trigger row `row`, in the order of
+    /// [`SYSTEM_COLUMNS`].
     pub fn system_columns_record(row: &str) -> VariableName {
         VariableName { qualifier: row.into(), qualified_only: true, ..VariableName::default() }
     }
@@ -71,7 +74,7 @@ pub enum RecordFields {
     Unassigned,
     /// The names and types of the record's fields.
     Known(Vec<(Arc<str>, ColumnType)>),
-    /// The variable is a table row, so error messages refer to columns instead of fields.
+    /// The variable holds a row of a table, so error messages about it say "column" instead of "field".
     TableRow,
 }
 
@@ -116,7 +119,8 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// If `name` is a transition table parameter, returns a FROM function that yields its rows.
+    /// If `name` is a trigger's transition table, returns an `unnest` call for FROM that yields the rows from the
+    /// parameter holding them.
     pub(crate) fn transition_table_function(
         &self,
         name: &ast::Ident,

@@ -216,9 +216,9 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Builds the call for the next value of an identity column's sequence: `nextval` with a second argument that
-    /// cannot be written in SQL. That argument marks the sequence as part of the column, so that inserting needs no
-    /// privilege on the sequence.
+    /// Builds the call that returns the next value of an identity column's sequence. It is `nextval` with an internal
+    /// second argument, which cannot be written in SQL. That argument marks the sequence as belonging to the column, so
+    /// that inserting needs no privilege on the sequence.
     fn make_identity_nextval(
         &mut self,
         relation: &Relation,

@@ -186,7 +186,7 @@ impl Analyzer<'_> {
         Ok(values)
     }
 
-    /// The number of fields of a subquery's output column, if it is a row constructor.
+    /// If a subquery's output column is a row constructor, returns its number of fields.
     fn row_constructor_field_count(&mut self, column: &crate::query::Var) -> Option<usize> {
         let RteKind::Subquery(query) = &self.current_level().rtable[column.rt].kind else { return None };
         match &query.target_list.get(column.attno as usize - 1)?.expr {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// One subscript or field selection in an assignment target.
 #[derive(Clone, Debug)]
 pub(crate) struct PathStep {
-    /// The type being subscripted or whose field is selected. May be a domain.
+    /// The type of the value that this step subscripts or selects a field from. It may be a domain.
     container_type: ColumnType,
     part: AssignedPart,
     /// The type of the element, slice or field that this step selects.

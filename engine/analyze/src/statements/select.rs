@@ -49,7 +49,8 @@ impl Analyzer<'_> {
         self.transform_query_body(query, resolve_unknowns, false)
     }
 
-    /// Analyzes a query whose WITH clause is already processed. `lenient` defers the check of locking clauses.
+    /// Analyzes a query whose WITH clause is already processed. If `lenient` is set, the locking clauses of a set
+    /// operation are not checked yet.
     pub(crate) fn transform_query_body(
         &mut self,
         query: &ast::Query,

@@ -289,7 +289,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Returns the set operation with its column types replaced by `columns`, which carry the result's type modifiers.
+    /// Returns the set operation with its column types replaced by `columns`, which include the type modifiers of the
+    /// overall result.
     fn with_result_columns(&self, tree: SetOperation, columns: &[(ColumnType, usize)]) -> SetOperation {
         match tree {
             SetOperation::Node { op, all, left, right, keys, .. } => {
@@ -300,8 +301,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Casts the output columns of a leaf. A leaf that sorts, groups or deduplicates the uncast values is wrapped in a
-    /// subquery first.
+    /// Casts the output columns of a leaf query of a set operation. A leaf that sorts, groups or deduplicates the
+    /// values before the cast is first wrapped in a subquery.
     fn coerce_leaf(
         &mut self,
         rt: usize,
@@ -441,7 +442,8 @@ pub(crate) fn wrap_in_subquery(query: Query) -> Query {
     outer
 }
 
-/// Adjusts a query that moves one level deeper, by incrementing its references to outer levels.
+/// Adjusts a query that is being nested one level deeper, by incrementing `levels_up` in its references to outer
+/// queries.
 fn increment_outer_levels(mut query: Query) -> Query {
     crate::visit::shift_outer_levels(&mut query, 1);
     query

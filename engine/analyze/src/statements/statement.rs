@@ -68,8 +68,8 @@ pub fn analyze_copy_insert(
     Ok(query)
 }
 
-/// Builds the INSERT with which REFRESH adds a row to a materialized view. Each column takes its parameter unchanged,
-/// and no privilege is required.
+/// Builds the INSERT with which REFRESH adds a row to a materialized view. Each column is assigned one parameter
+/// without any cast, and no privilege is required.
 ///
 /// # Errors
 /// As for [`analyze_statement`].

@@ -80,7 +80,7 @@ pub(crate) trait Node: Sized {
         Self::read(reader).map(Box::new)
     }
 
-    /// The value to use when a field of this type is omitted.
+    /// The value to use when a field of this type is absent from the stored text.
     fn default_if_omitted() -> Option<Self> {
         None
     }
@@ -90,8 +90,8 @@ pub(crate) trait Node: Sized {
     }
 }
 
-/// Reads and writes the fields of a [`Node`] as they are stored. Implemented for nodes that need extra processing when
-/// they are read or written.
+/// Reads and writes the fields of a [`Node`] without further processing. A node that needs extra processing when it is
+/// read or written implements this trait, and calls it from its `Node` implementation.
 pub(super) trait StoredFields: Sized {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
 

@@ -1,8 +1,8 @@
 //! The stored fields of each node. Their names and order are an on-disk format: keep them even if the tree's fields are
 //! renamed or reordered.
 //!
-//! Fields after a semicolon are not stored. They are positions, or are filled in by the reader, the rewriter or the
-//! planner.
+//! In the lists below, fields after a semicolon are not stored. They are source positions, or are filled in by the
+//! deserializer, the rewriter or the planner.
 
 use super::codec::{Node, Reader, StoredFields, Writer};
 use super::range_table::{StoredEntry, StoredRteKind};

@@ -33,8 +33,8 @@ pub(super) struct StoredEntry {
     pub also_updated: Vec<i16>,
     pub sample: Option<Box<TableSample>>,
     pub only: bool,
-    /// Whether a CTE reference was given an alias that equals the CTE's name. Not needed for relations, whose alias is
-    /// stored whenever it was written.
+    /// Whether a CTE reference was given an alias that equals the CTE's name. Relations do not need this flag, because
+    /// their alias is stored whenever the query had one.
     pub repeats_name: bool,
     pub repeats_columns: bool,
 }
@@ -44,7 +44,8 @@ pub(super) enum StoredRteKind {
     /// A table or a view.
     Relation(Oid),
     Subquery(Box<Query>),
-    /// A join. If it has an alias, holds the source entry and column of each named column.
+    /// A join. If it has an alias, holds for each of its named columns the range-table index and attribute number of
+    /// the source column.
     Join(Vec<SourceColumn>),
     Function {
         functions: Vec<RangeFunction>,
@@ -109,7 +110,8 @@ impl Node for Cte {
         StoredFields::write(self, writer)
     }
 
-    /// Reads a CTE and records its query nesting depth, which is added to the current depth at every reference to it.
+    /// Reads a CTE and records how deeply queries are nested inside it. Every reference to the CTE adds that depth to
+    /// the current nesting depth.
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
         let (before, index) = (reader.analyzer.depth, reader.analyzer.current_level().cte_depths.len());
         reader.analyzer.depth.deepest = before.current;
@@ -124,7 +126,8 @@ impl Node for Cte {
 /// The joins of one query level.
 #[derive(Default)]
 struct QueryJoins<'a> {
-    /// Each join with its range-table index and number of merged columns, innermost first.
+    /// The joins, innermost first. Each comes with its range-table index and the number of columns that it merges with
+    /// USING.
     items: Vec<(&'a FromItem, usize, usize)>,
     /// The names of all columns that the joins merge with USING.
     using_column_names: Vec<Arc<str>>,
@@ -153,7 +156,8 @@ impl<'a> QueryJoins<'a> {
         }
     }
 
-    /// Restores the names that `clear_unaliased_names` cleared. `others` are the entry's other column names.
+    /// Restores the column names that `clear_unaliased_names` cleared. `others` are the remaining column names of the
+    /// same range-table entry, which the restored names must not collide with.
     fn restore_column_names(
         &self,
         stored: &[Arc<str>],

@@ -41,7 +41,8 @@ impl Node for Call {
     }
 }
 
-/// Only the volatility is stored, for calls that have no row in `pg_proc`.
+/// Function properties are stored only for the sake of calls that have no row in `pg_proc`, and only the volatility is
+/// written.
 impl Node for FunctionProperties {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
         self.volatility.letter().write(writer)
@@ -133,7 +134,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Applies an assignment cast to a value if its type or its destination's type has changed.
+    /// Applies an assignment cast to a value in a stored expression if its type no longer matches `target`, because one
+    /// of the two types has changed.
     fn cast_if_type_changed(&mut self, value: Expr, target: ColumnType) -> PgResult<Expr> {
         if value.ty().type_oid == target.type_oid {
             return Ok(value);

@@ -335,8 +335,8 @@ impl Analyzer<'_> {
         self.coerce_to_domain(Expr::Const { value, ty }, target, context, explicit, position)
     }
 
-    /// Converts a literal with its type's input function. A schema-qualified `regclass` literal is resolved like a
-    /// table in FROM, so in a stored definition it needs no USAGE privilege on its schema.
+    /// Converts a literal with its type's input function. A schema-qualified `regclass` literal is instead looked up
+    /// like a table in FROM. As a result, such a literal in a stored definition needs no USAGE privilege on its schema.
     fn parse_literal_value(&self, type_oid: Oid, typmod: i32, text: &str) -> PgResult<Datum> {
         if type_oid == types::REGCLASS
             && let Ok([schema, name]) = redoubt_catalog::regnames::split_name(text).as_deref()

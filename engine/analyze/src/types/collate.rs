@@ -17,7 +17,7 @@ const POSIX_COLLATION: Oid = 951;
 const UCS_BASIC_COLLATION: Oid = 12340;
 
 impl ColumnType {
-    /// This type with the given collation. Unchanged if the type is not collatable or `collation` is 0.
+    /// Returns this type with the given collation. It is unchanged if the type is not collatable or `collation` is 0.
     #[must_use]
     pub fn with_collation(self, collation: Oid) -> ColumnType {
         if self.collation == 0 || collation == 0 { self } else { ColumnType { collation, ..self } }
@@ -72,7 +72,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Reports the conflicting inputs that made a collation indeterminate, unless they are inside a subquery.
+    /// Fails with an error that names the conflicting input collations, if they made the collation indeterminate.
+    /// Conflicts inside a subquery are not reported.
     pub(crate) fn check_collation_conflict(&self, inputs: &[&Expr]) -> PgResult<()> {
         inputs.iter().try_for_each(|input| self.check_collation_determinate(input))?;
         let mut own = inputs

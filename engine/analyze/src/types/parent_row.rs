@@ -52,8 +52,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// Returns the child table's row if `expr` converts it to a parent table's row type. Such a conversion is recognized by
-/// its ROW node: no other ROW has both a named type and field names.
+/// If `expr` converts a child table's row to a parent table's row type, returns the child's row. The conversion is
+/// recognized by its ROW node, because only here does a ROW node have both a named type and field names.
 pub fn parent_conversion_input(expr: &Expr) -> Option<&Expr> {
     let Expr::Case { whens, otherwise, .. } = expr else { return None };
     match (&whens[..], &**otherwise) {

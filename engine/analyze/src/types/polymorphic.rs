@@ -42,7 +42,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Replaces the polymorphic types in `declared` with concrete types, and returns the result type.
+    /// Replaces the polymorphic types in `declared` with concrete types inferred from `actual`. Returns `result`,
+    /// resolved in the same way.
     pub(crate) fn resolve_polymorphic_types(
         &self,
         actual: &[Oid],

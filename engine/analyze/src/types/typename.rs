@@ -7,8 +7,8 @@ use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// Whether a schema is a temporary one. Functions and operators in it must be schema-qualified, so that they cannot
-    /// hijack other users' calls.
+    /// Whether a schema is a temporary one. Functions and operators in a temporary schema are found only by a
+    /// schema-qualified name, so that they cannot hijack other users' calls.
     pub(crate) fn is_temp_schema(&self, schema: Oid) -> PgResult<bool> {
         let found = if schema == crate::relations::view::PG_CATALOG_NAMESPACE {
             None

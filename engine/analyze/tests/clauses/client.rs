@@ -3,8 +3,8 @@
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 
-/// The fields of a server error that the analyzer determines. The position is a 1-based character offset, or 0 if there
-/// is none.
+/// The fields of a server error that are compared with the analyzer's error. The position is a 1-based character
+/// offset, or 0 if there is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerError {
     pub code: String,

@@ -17,7 +17,8 @@ use std::sync::Arc;
 const USER_SEARCH_PATH: [Oid; 2] = [schema::PG_CATALOG, schema::PUBLIC];
 const SYSTEM_SEARCH_PATH: [Oid; 1] = [schema::PG_CATALOG];
 
-/// Checks a file's cases. If a reference server is configured, its results are recorded again first.
+/// Checks the test cases in a file. If a reference PostgreSQL server is configured, the expected results are first
+/// recorded from it again.
 fn check_recorded_cases(
     file: &str,
     query_reference: impl Fn(&mut Client, &str) -> [String; 2],

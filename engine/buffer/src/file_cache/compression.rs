@@ -12,7 +12,7 @@ const ZSTD_LEVEL: i32 = 1;
 /// waits for a page.
 static COMPRESSORS: Mutex<Vec<Compressor<'static>>> = Mutex::new(Vec::new());
 
-/// The compression algorithm of a cached page. The discriminant is added to the length in the slot's header.
+/// The compression algorithm of a cached page. A slot's header stores the discriminant plus the compressed length.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u16)]
 pub(super) enum Codec {

@@ -87,7 +87,8 @@ impl<'a> CompressedPage<'a> {
     }
 }
 
-/// A file of the file cache. It has one view for each slot size, paired with the capacity of those slots in bytes.
+/// One file of the file cache. It is accessed through one view per slot size, each paired with the capacity of such a
+/// slot in bytes.
 struct SlotFile(Vec<(ScratchFile, usize)>);
 
 impl SlotFile {
@@ -104,7 +105,8 @@ impl SlotFile {
         &self.0[0].0
     }
 
-    /// Returns the view for the slot's size, the slot's number in that view, and its capacity in bytes.
+    /// Returns the view of the file that is divided into slots of this slot's size, the slot's number in that view, and
+    /// the slot's capacity in bytes.
     fn locate(&self, slot: CacheSlot) -> (&ScratchFile, u64, usize) {
         let (view, slot_bytes) = &self.0[slot.slots_per_block().ilog2() as usize];
         (
@@ -147,7 +149,7 @@ pub struct CacheFiles {
 }
 
 impl CacheFiles {
-    /// The size of a block in the page file and in the patch file, without a cipher's trailer.
+    /// The size of a block in the page file and in the patch file, excluding the trailer that encryption adds.
     pub const BLOCK_BYTES: [usize; 2] = [PAGE_BYTES, PATCH_BYTES];
 
     /// Wraps the page file and the patch file.

@@ -11,7 +11,7 @@ use super::files::{CacheSlot, MAX_SLOTS_PER_BLOCK};
 
 #[derive(Default)]
 pub(super) struct Index {
-    /// The first block of the file that this shard owns. From there on it owns every `stride`th block.
+    /// The first block of the cache file that this shard owns. Starting from that block, it owns every `stride`th one.
     first_block: usize,
     stride: usize,
     capacity_blocks: usize,
@@ -26,7 +26,7 @@ pub(super) struct Index {
 
 #[derive(Default)]
 pub(super) struct Entry {
-    /// The LSN of the page's newest version outside the pool.
+    /// The LSN of the newest version of the page that was evicted from the buffer pool.
     pub(super) lsn: Lsn,
     /// The page's slot, or `None` until the page has been compressed.
     pub(super) slot: Option<CacheSlot>,
@@ -156,7 +156,7 @@ impl Index {
         self.free_blocks.last().is_some_and(|at| self.blocks[*at].needs_hole_punch)
     }
 
-    /// Returns the file's free blocks, each with whether it was freed since the last call.
+    /// Returns all free blocks of the cache file, each with a flag that says whether it was freed since the last call.
     pub(super) fn take_freed_blocks(&mut self) -> Vec<(u64, bool)> {
         let free = self
             .free_blocks

@@ -30,11 +30,8 @@ impl Mtr<'_> {
 }
 
 impl BufferPool {
-    /// Copies pages that a clone still reads from its source volume into the clone's storage, by logging a full image
-    /// of each. Returns the highest LSN among the pages afterwards.
-    ///
-    /// # Errors
-    /// Fails if the volume cannot be read or written.
+    /// Copies the pages that a clone still reads from its source volume into the clone's own storage, by logging a full
+    /// image of each. Returns the highest LSN that any of the pages has afterwards.
     pub fn copy_inherited_pages(&self, ids: &[PageId]) -> PgResult<Lsn> {
         self.fetch_ahead(ids, Access::Once);
         ids.iter().try_fold(Lsn::ZERO, |highest, id| {

@@ -69,8 +69,8 @@ impl PageTable {
         None
     }
 
-    /// Returns the slot of the oldest page in the ring that large scans reuse. Returns `None` unless the ring has more
-    /// than `ring_capacity` pages, and that page is evictable and has not been used again.
+    /// Returns the slot of the oldest page in the buffer ring that large scans reuse. Returns `None` if the ring has at
+    /// most `ring_capacity` pages, or if the oldest page is not evictable or has been accessed again.
     pub(super) fn find_scan_victim(&mut self, vdl: Lsn, ring_capacity: usize) -> Option<usize> {
         if self.scan_ring.len() <= ring_capacity {
             return None;

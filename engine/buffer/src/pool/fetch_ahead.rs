@@ -102,8 +102,8 @@ impl BufferPool {
         is_new
     }
 
-    /// Waits for a batch of prefetched pages and adds them to the pool. Returns false if another thread is responsible
-    /// for that.
+    /// Waits for a batch of prefetched pages and adds them to the pool. Returns false if another thread is already
+    /// completing this batch.
     fn finish_batch(&self, loading: &InFlightFetch) -> bool {
         let Some(Batch { ids, read_point, access, pages }) = loading.batch.lock().take() else {
             return false;

@@ -52,7 +52,7 @@ impl Drop for FetchCompletionGuard<'_> {
 pub(super) struct FetchRegistrationGuard<'a> {
     pub(super) pool: &'a BufferPool,
     pub(super) id: PageId,
-    /// Whether replay is buffering the page's records during the fetch.
+    /// Whether log replay is buffering the records for this page until the fetch completes.
     pub(super) buffers_records: bool,
     pub(super) is_prefetch: bool,
 }

@@ -55,7 +55,7 @@ impl BufferPool {
         self.inner.replay.applied_lsn() > Lsn::ZERO
     }
 
-    /// Returns a counter that is increased before replay changes any visibility map.
+    /// Returns a counter that is incremented each time log replay is about to change a visibility map page.
     pub fn visibility_map_change_count(&self) -> u64 {
         self.inner.replay.visibility_map_changes.load(Ordering::SeqCst)
     }
@@ -102,8 +102,8 @@ impl BufferPool {
     }
 }
 
-/// Latches all the pages. Records do not give the latching order, so to avoid deadlock this waits only for the first
-/// latch, and retries if another one is busy.
+/// Latches all the pages. Log records do not give the order in which to latch them. To avoid deadlock, this waits only
+/// for the first latch, and starts over if any other latch is busy.
 fn latch_all(pins: &mut [PinnedPage]) -> Vec<WriteLatch> {
     loop {
         let Some((first, others)) = pins.split_first() else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! Pages whose contents are about to be discarded, and so need not be fetched.
+//! Pinning pages without fetching them from storage, for callers that are about to discard their contents.
 
 use redoubt_interrupts::memory::without_charging;
 use redoubt_page::PageId;

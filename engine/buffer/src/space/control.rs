@@ -49,7 +49,7 @@ pub enum ReservedLimit {
     RelNode = 2,
 }
 
-/// A value on the control page that belongs to a higher layer.
+/// Identifies a number that is stored on the control page for a layer above the space allocator, such as the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlRegister {
     /// The version of the bootstrap data that the catalog was created from, or 0 while bootstrap is incomplete.
@@ -57,9 +57,11 @@ pub enum ControlRegister {
     /// A flag that is 1 after a new timeline has begun. A writer clears it once it has suspended the subscriptions, and
     /// recorded in the replication slots that the volume's history has branched.
     NewBranch = 2,
-    /// A checksum of the bootstrap data that the catalogs were last compared with, or 0 if they never were.
+    /// A checksum of the bootstrap data against which the system catalogs were last checked, or 0 if they were never
+    /// checked.
     BootstrapChecksum = 3,
-    /// A bit for each migration from older formats that is complete in all databases.
+    /// A bit mask with one bit for each migration from an older format. A bit is set once its migration is complete in
+    /// all databases.
     Migrations = 4,
     /// The PostgreSQL major version of the catalogs, and any upgrade in progress.
     PostgresVersion = 5,

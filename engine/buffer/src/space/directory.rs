@@ -78,7 +78,7 @@ pub(super) struct Directory {
 
 struct DirectoryPage {
     id: PageId,
-    /// The keys of the page's entries when it was last read. Only readers use them.
+    /// The keys of the page's entries when the page was last read. Only reader instances use them.
     keys: Vec<RelKey>,
 }
 
@@ -204,13 +204,14 @@ impl Directory {
         self.entries.keys().copied().collect()
     }
 
-    /// Returns the first transaction above `xid` whose creations or drops are not final yet.
+    /// Returns the lowest transaction ID above `xid` whose creations or drops of relations are not final yet.
     pub(super) fn next_pending_xid(&self, xid: u64) -> Option<u64> {
         let above = (Bound::Excluded((xid, LAST_KEY)), Bound::Unbounded);
         self.pending_transactions.range(above).next().map(|(xid, _)| *xid)
     }
 
-    /// Returns the forks whose creation or drop by this transaction is not final yet.
+    /// Returns the relation forks that transaction `xid` created or dropped, and whose creation or drop is not final
+    /// yet.
     pub(super) fn pending_forks(&self, xid: u64) -> Vec<RelKey> {
         self.pending_transactions.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
     }
@@ -260,7 +261,8 @@ impl Directory {
     }
 }
 
-/// On a reader, reads the directory pages among `changed`, and any pages appended to the chain.
+/// On a reader instance, reads the directory pages among `changed`, and any pages appended to the directory's page
+/// chain.
 pub(super) fn read_changed_pages(space: &Space, changed: &[PageId]) -> PgResult<Vec<PageContent>> {
     let (own, last) = {
         let directory = space.directory.read();

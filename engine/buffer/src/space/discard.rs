@@ -22,8 +22,8 @@ use crate::pool::Access;
 /// The number of pages that one mini-transaction discards, not counting the page that records the progress.
 const PAGES_PER_MTR: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
 const BYTES_PER_MTR: usize = 256;
-/// The number of mini-transactions that discard pages between two waits for durability. Their pages stay in the pool
-/// until they are durable.
+/// The number of page-discarding mini-transactions between two waits for durability. The pages that they change stay in
+/// the buffer pool until the changes are durable.
 const MTRS_PER_WAIT: usize = 32;
 
 impl Space {

@@ -26,16 +26,16 @@ pub(super) const EXTENTS_PER_FREE_LIST_PAGE: u16 = FANOUT as u16;
 /// extent have been discarded.
 pub(super) const DISCARDED_FLAG: u64 = NEVER_WRITTEN_FLAG;
 
-/// The control page's state of free extents, cached in memory under the allocator's lock.
+/// The control page's information about free extents, cached in memory. It is protected by the allocator's lock.
 pub(super) struct Allocator {
     /// The first extent that was never used.
     pub(super) first_unused_extent: u64,
     /// The first page of the free list; 0 when there is none.
     pub(super) free_list_head: u64,
-    /// The first free list page that has not been searched for extents to discard since startup, or 0 if the whole list
-    /// has been searched.
+    /// The first page of the free list that has not yet been searched, since startup, for extents to discard. 0 if the
+    /// whole list has been searched.
     pub(super) first_unsearched_page: u64,
-    /// The free list pages that have gained extents since startup and may have some to discard.
+    /// The free list pages that have gained extents since startup, and so may list extents that are not discarded yet.
     pub(super) list_pages_to_search: BTreeSet<u64>,
 }
 
@@ -53,11 +53,11 @@ impl Allocator {
 
 /// A planned allocation of extents. It is planned before any latch is taken, and logged by [`ExtentAllocation::apply`].
 pub(super) struct ExtentAllocation {
-    /// The allocated extents, as entries for the relation's extent map. They include the `NEVER_WRITTEN_FLAG` bit.
+    /// The allocated extents, encoded as entries of the relation's extent map, including the `NEVER_WRITTEN_FLAG` bit.
     pub(super) entries: Vec<u64>,
     first_unused_extent: u64,
     free_list_head: u64,
-    /// The free list page from whose end the extents are taken, and how many entries it keeps.
+    /// The free list page from whose end the extents are taken, and the number of entries that remain on that page.
     truncated_list_page: Option<(PinnedPage, u16)>,
 }
 

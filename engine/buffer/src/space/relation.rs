@@ -178,9 +178,9 @@ impl Relation {
         self.block_page_id_unchecked(pool, block)
     }
 
-    /// Checks whether a block beyond the cached length of the relation may be read. That can be legitimate on a reader
-    /// instance in two cases. Other pages can point to a new block before the length has been reloaded. And vacuum can
-    /// truncate empty blocks that a running scan may still read, even after the reader has been promoted.
+    /// Checks whether a block beyond the cached length of the relation may be read. That is legitimate on a reader
+    /// instance in two cases. First, other pages can point to a new block before the length has been reloaded. Second,
+    /// vacuum can truncate empty blocks that a running scan still reads, even after the reader has been promoted.
     #[cold]
     fn check_block_beyond_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
         // The writer publishes lengths under this lock.

@@ -171,7 +171,8 @@ struct ExtentRelease {
     old_head: u64,
 }
 
-/// The number of records needed to free extents: for the control page, the old head and the new head.
+/// The number of log records needed to free extents: one each for the control page and for the old and new head pages
+/// of the free list.
 const RELEASE_RECORDS: usize = 3;
 
 impl ExtentRelease {

@@ -10,7 +10,7 @@ use redoubt_page::Op;
 /// A number of reads that is enough for a page to get a copy for unlatched reads.
 const READS_TO_FORCE_COPY: u64 = 100;
 
-/// Two blocks, each with the same number in its special area.
+/// A test fixture of two blocks that store the same number in their special areas.
 struct BlockPair {
     space: Space,
     relation: Arc<Relation>,

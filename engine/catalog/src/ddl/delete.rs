@@ -38,8 +38,8 @@ const MAX_REPORTED_DEPENDENTS: usize = 100;
 struct DropFlags {
     /// The object was named in the drop request.
     is_requested: bool,
-    /// The object is dropped automatically with another object in the set, so it is not reported and RESTRICT does not
-    /// apply.
+    /// The object is dropped automatically along with another object that is being dropped, so it is not reported and
+    /// RESTRICT does not apply.
     is_automatic: bool,
     /// The object is a column whose whole relation is also being dropped.
     is_subobject: bool,
@@ -49,15 +49,17 @@ struct DropFlags {
 struct DropTarget {
     object: ObjectAddress,
     flags: DropFlags,
-    /// The object whose drop caused this one to be added to the set.
+    /// The object whose drop caused this object to be dropped too.
     dependee: Option<ObjectAddress>,
 }
 
 struct DependencySearch<'s> {
     targets: Vec<DropTarget>,
-    /// Indexes into `targets`, by class and OID. A relation's entry also lists its columns.
+    /// Indexes into `targets`, keyed by each object's class and OID. A relation's entry also lists the targets that are
+    /// its columns.
     target_indexes: FxHashMap<(Oid, Oid), Vec<usize>>,
-    /// The path of the depth-first search, from an object named in the drop request to the current one.
+    /// The current path of the depth-first dependency search, from an object that the DROP names to the object being
+    /// visited.
     stack: Vec<(ObjectAddress, DropFlags)>,
     requested_objects: &'s [ObjectAddress],
     take_locks: bool,
@@ -304,8 +306,8 @@ impl Ddl<'_> {
         .hint(format!("You can drop {owner} instead.")))
     }
 
-    /// Returns the object's direct dependents, newest first, each with whether it is dropped automatically, without
-    /// being reported.
+    /// Returns the object's direct dependents, newest first. Each has a flag that says whether it is dropped
+    /// automatically, without being reported.
     fn direct_dependents(&self, object: ObjectAddress) -> PgResult<Vec<(ObjectAddress, bool)>> {
         let mut found: Vec<(ObjectAddress, bool)> = Vec::new();
         for row in self.find_dependents(object)? {
@@ -508,8 +510,8 @@ impl<'s> DependencySearch<'s> {
         }
     }
 
-    /// Whether the object (or, for a column, its relation) is already on the search stack. If so, merges `reached` into
-    /// its flags.
+    /// Whether the object (or, for a column, its relation) is already on the dependency search stack. If so, adds the
+    /// flags in `reached` to those of the stack entry.
     fn is_on_stack(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
         let Some((_, known)) = self.stack.iter_mut().find(|(other, _)| is_same_or_contains(*other, object))
         else {
@@ -525,7 +527,7 @@ impl<'s> DependencySearch<'s> {
     }
 
     /// Whether the object is already in the set of objects to drop. A column counts as present if its relation is. If
-    /// the object is a relation, any of its columns in the set are marked as subobjects.
+    /// the object is a relation, this also marks any of its columns in the set as subobjects.
     fn is_target(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
         let mut known = false;
         for at in self.target_indexes.get(&(object.class, object.object)).into_iter().flatten() {

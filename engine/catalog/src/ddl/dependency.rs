@@ -60,7 +60,8 @@ impl Ddl<'_> {
     }
 
     /// Locks a referenced object against being dropped, and fails if it was dropped concurrently. A DROP cannot see
-    /// dependencies recorded by uncommitted transactions, so one of the two must wait.
+    /// dependencies recorded by uncommitted transactions, so either the DROP or this transaction must wait for the
+    /// other.
     fn lock_referenced_object(&self, object: ObjectAddress) -> PgResult<()> {
         if self.store.lock_against_drop(object, LockMode::AccessShare)?
             && let Some(newer) = self.store.at_newer_snapshot()?

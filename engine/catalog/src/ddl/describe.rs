@@ -23,7 +23,8 @@ pub(super) struct NamedClass {
     pub(super) schema: Option<&'static str>,
 }
 
-/// Returns the naming information for an object class, or `None` if it is not in the table of named classes.
+/// Returns what messages call the objects of a class, and which catalog columns hold their name. Returns `None` if the
+/// class is not in `NAMED_CLASSES`.
 pub(super) fn named_class(class: Oid) -> Option<&'static NamedClass> {
     NAMED_CLASSES.iter().find(|named| named.class == class)
 }

@@ -60,7 +60,7 @@ impl Ddl<'_> {
         initial_data::typed_rows::<PgExtension>().iter().find(|row| &*row.extname == name).map(|row| row.oid)
     }
 
-    /// Recreates the functions and languages of a preinstalled extension that was dropped, with their original OIDs.
+    /// Recreates, with their original OIDs, the functions and languages of a preinstalled extension that was dropped.
     ///
     /// # Errors
     /// `23505` if one of them already exists. Also fails if a catalog page cannot be written.
@@ -83,7 +83,8 @@ impl Ddl<'_> {
         self.store.extension_script()?.lock().as_ref().map(|script| script.extension)
     }
 
-    /// Records the objects created so far by the script's statement as members of the extension.
+    /// Records the objects that the current statement of an extension script has created so far as members of the
+    /// extension.
     ///
     /// # Errors
     /// `42501` for a relation in `pg_catalog`. Also fails if a catalog page cannot be written.

@@ -30,8 +30,8 @@ impl Ddl<'_> {
         Ok(found.map(|row| row.oid).filter(|oid| !PgProc::is_overridable_built_in(*oid)))
     }
 
-    /// Makes a name available for a new function. Some built-in functions give way to user functions: any of those that
-    /// has this name in the schema is renamed. References to the built-in function by OID stay valid.
+    /// Makes a name available for a new function. Some built-in functions can be overridden by user functions: if one
+    /// of those has this name in the schema, it is renamed. References to the built-in function by OID stay valid.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.

@@ -317,7 +317,8 @@ impl CatalogView<'_> {
         ))
     }
 
-    /// Identifies a user mapping or a publication member, whose row links two objects in its second and third columns.
+    /// Identifies a user mapping or a publication member. The row of either kind links two objects, in its second and
+    /// third columns.
     fn identify_mapping_or_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<ObjectIdentity> {
         let (first, second) = (row[1].as_oid()?, row[2].as_oid()?);
         let (member, link, whole) = if object.class == class::USER_MAPPING {

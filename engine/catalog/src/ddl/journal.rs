@@ -26,6 +26,6 @@ pub struct DroppedObject {
     pub identity: ObjectIdentity,
     /// Whether the statement named the object directly.
     pub original: bool,
-    /// Whether the object was reached through a normal dependency.
+    /// Whether the object was dropped because of a normal dependency on another dropped object.
     pub normal: bool,
 }

@@ -52,8 +52,9 @@ impl Ddl<'_> {
         Ok(names)
     }
 
-    /// Like [`Ddl::new_not_null`], for a constraint that the statement does not declare explicitly. It takes the name
-    /// of the first inherited constraint if that name is free.
+    /// Like [`Ddl::new_not_null`], for a NOT NULL constraint that the statement does not declare explicitly. If the
+    /// column inherits NOT NULL constraints, the new one takes the name of the first, unless the table already uses
+    /// that name.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

@@ -21,7 +21,7 @@ pub struct ObjectDependencies<'a> {
     pub normal: &'a [ObjectAddress],
     /// Automatic dependencies: dropping one of these objects also drops the new object.
     pub automatic: &'a [ObjectAddress],
-    /// An internal dependency: the object that the new object is a part of.
+    /// The object that the new object is a part of, if any. It is recorded as an internal dependency.
     pub internal_owner: Option<ObjectAddress>,
 }
 

@@ -26,7 +26,8 @@ pub struct OperatorKey {
 pub struct NewOperator {
     /// The operator's schema, name and operand types.
     pub key: OperatorKey,
-    /// The rest of the `pg_operator` row. `oprcom` and `oprnegate` are set on creation.
+    /// The operator's `pg_operator` row, for the columns that the other fields do not give. `oprcom` and `oprnegate`
+    /// are set on creation.
     pub row: PgOperator,
     /// The operator's commutator, if any.
     pub commutator: Option<OperatorKey>,

@@ -9,12 +9,12 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 /// A role membership option added in PostgreSQL 16. A version 15 cluster has no columns for these options, so they are
-/// stored in `pg_shseclabel`, keyed by the member's OID and the class of `pg_auth_members`.
+/// stored in a `pg_shseclabel` row, whose object is the member's OID and whose class is the OID of `pg_auth_members`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MembershipOption {
     /// Whether the member inherits the role's privileges. If unset, the member's `rolinherit` applies.
     Inherit,
-    /// Whether the member may SET ROLE to the role. If unset, it may.
+    /// Whether the member may SET ROLE to the role. If the option is unset, the member may.
     Set,
 }
 

@@ -37,7 +37,7 @@ static FILES_BY_VERSION: &[(PostgresVersion, DataFiles)] = &[
 /// The prefix of a line, in a later version's data file, that deletes the earlier version's row with the given key.
 const REMOVED_ROW_PREFIX: &str = "-\t";
 
-/// Returns the files that apply to the current version, oldest first.
+/// Returns the initial data files that apply to the current PostgreSQL version, oldest first.
 pub(super) fn current_version_files() -> impl Iterator<Item = &'static (&'static str, &'static str)> {
     FILES_BY_VERSION
         .iter()
@@ -45,8 +45,8 @@ pub(super) fn current_version_files() -> impl Iterator<Item = &'static (&'static
         .flat_map(|(_, files)| *files)
 }
 
-/// Returns the header line and the row lines of a catalog's initial data in the current version. Both are empty if the
-/// catalog has no data file.
+/// Returns the header line and the row lines of a catalog's initial data file, for the current PostgreSQL version. Both
+/// are empty if the catalog has no data file.
 pub(crate) fn header_and_rows(catalog: &str) -> (&'static str, Vec<&'static str>) {
     let (mut header, mut rows) = ("", Vec::new());
     let key = |line: &'static str| {

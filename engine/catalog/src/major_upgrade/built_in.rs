@@ -20,14 +20,15 @@ use rustc_hash::{FxHashMap, FxHashSet};
 type Row = Vec<Datum>;
 type Key = Vec<u8>;
 
-/// The initial rows of one catalog that differ between the two versions, all in the new column layout.
+/// The initial rows of one catalog that differ between the old and the new PostgreSQL version, all in the new column
+/// layout.
 pub(super) struct CatalogDiff {
     catalog: &'static SystemCatalog,
-    /// The old version's rows that are changed or removed.
+    /// The old version's initial rows that the new version changes or removes.
     old_rows: FxHashMap<Key, Row>,
-    /// The new version's rows that are changed or added, in order.
+    /// The new version's initial rows that are changed or added compared with the old version, in order.
     new_rows: Vec<(Key, Row)>,
-    /// The OIDs of the old version's built-in objects that a user can drop.
+    /// The OIDs of those built-in objects of the old version that a user is able to drop.
     droppable_oids: Vec<Oid>,
 }
 
@@ -59,8 +60,8 @@ pub(super) fn diff_initial_data(from: PostgresVersion) -> PgResult<Vec<CatalogDi
     Ok(all)
 }
 
-/// Applies the differences to a database's catalogs or to the shared ones. Returns descriptions of the user objects
-/// that conflict with new built-in objects.
+/// Applies the differences between two versions' initial catalog data, to either a database's catalogs or the shared
+/// catalogs. Returns descriptions of the user objects that conflict with new built-in objects.
 pub(super) fn apply_diffs(store: &PageStore<'_>, all: &[CatalogDiff], shared: bool) -> PgResult<Vec<String>> {
     let all: Vec<&CatalogDiff> = all.iter().filter(|one| one.catalog.shared == shared).collect();
     let (absent, mut in_the_way) = (absent_objects(store, &all)?, Vec::new());
@@ -119,7 +120,8 @@ pub(super) fn refill_feature_tables(store: &PageStore<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// Returns the built-in objects that users have dropped, and the new built-in objects that would depend on them.
+/// Returns the built-in objects to leave out of the upgrade: those that users have dropped, and any that the new
+/// version adds and that would depend on a dropped one.
 fn absent_objects(store: &PageStore<'_>, all: &[&CatalogDiff]) -> PgResult<FxHashSet<Oid>> {
     let mut absent = FxHashSet::default();
     for CatalogDiff { catalog, droppable_oids, .. } in all.iter().filter(|one| !one.droppable_oids.is_empty())

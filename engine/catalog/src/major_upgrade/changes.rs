@@ -42,20 +42,21 @@ pub(super) struct BuiltInChanges {
     /// The changed objects: relations whose columns differ, their row types, and functions whose name, arguments or
     /// results differ.
     changed_objects: FxHashSet<ObjectAddress>,
-    /// The changed functions whose result columns were reordered.
+    /// The built-in functions whose result columns the upgrade reorders.
     reordered_functions: FxHashSet<Oid>,
     /// Maps a relation and old attribute number to the column's new number, or to `None` if the column is removed.
     new_attnums: FxHashMap<(Oid, i32), Option<i32>>,
 }
 
 impl MajorUpgrade {
-    /// Whether a definition that refers to this relation, type or function must be analyzed again.
+    /// Whether the upgrade changes this built-in relation, type or function, so that definitions that refer to it must
+    /// be analyzed again.
     pub fn changes_object(&self, object: ObjectAddress) -> bool {
         self.built_in_changes.changed_objects.contains(&object)
     }
 
-    /// Whether a function's result columns were reordered. Deparsed SQL aliases them by position, so it would read the
-    /// wrong columns.
+    /// Whether the upgrade reorders a function's result columns. Deparsed SQL aliases those columns by position, so it
+    /// would read the wrong ones.
     pub fn reorders_results(&self, function: Oid) -> bool {
         self.built_in_changes.reordered_functions.contains(&function)
     }

@@ -87,9 +87,10 @@ pub(super) fn convert_row(
     }
 }
 
-/// Assigns a membership its OID, and fills in the options that were stored as security labels or taken from the
-/// member's `rolinherit`. As with `pg_upgrade`, the grantor becomes the bootstrap superuser: the recorded grantor may
-/// have been dropped, or may lack the ADMIN option that is now required.
+/// Converts a `pg_auth_members` row to the new version. Assigns its OID, and fills in the membership options, which the
+/// old version stored as security labels or took from the member's `rolinherit`. As with `pg_upgrade`, the grantor
+/// becomes the bootstrap superuser: the recorded grantor may have been dropped, or may lack the ADMIN option that is
+/// now required.
 fn convert_membership(store: &PageStore<'_>, row: PgAuthMembers) -> PgResult<PgAuthMembers> {
     let ddl = Ddl::new(store, &[]);
     let take_label = |option: MembershipOption| -> PgResult<Option<bool>> {

@@ -22,7 +22,8 @@ use redoubt_version::PostgresVersion;
 /// Tables whose names start with one of these prefixes contain data rather than definitions, and are exported empty.
 const DATA_TABLE_PREFIXES: [&str; 3] = ["pg_largeobject", "pg_statistic_ext_data", "sql_"];
 
-/// Exports the current catalogs of all databases. The process's version must match the volume's.
+/// Exports the current catalogs of all databases. The process must be set to the same PostgreSQL major version as the
+/// storage volume.
 ///
 /// # Errors
 /// Fails if a catalog page cannot be read.

@@ -1,5 +1,5 @@
-//! Finds inherited columns that differ from the parent's column in ways that the new version forbids. A dump of such a
-//! table would fail to restore.
+//! Finds inherited columns that differ from the parent's column in ways that the target version of a major upgrade
+//! forbids. A dump of such a table would fail to restore.
 
 use super::MajorUpgrade;
 use crate::ddl::{ObjectAddress, PG_CATALOG};

@@ -1,4 +1,4 @@
-//! Functions, aggregates, operators, operator classes and families, languages.
+//! Catalog rows for functions, aggregates, operators, operator classes and families, and languages.
 
 use super::catalog_row;
 use crate::acl::Acl;

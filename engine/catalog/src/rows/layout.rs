@@ -1,4 +1,5 @@
-//! Maps the fields of a row struct to column positions, according to the initial data of the cluster's version.
+//! Maps the fields of a row struct to column positions, according to the initial data of the cluster's PostgreSQL
+//! version.
 
 use super::{CATALOGS, CatalogColumns, Field};
 use crate::initial_data::files;
@@ -7,7 +8,8 @@ use redoubt_functions::{Datum, Oid};
 use redoubt_version::PerVersion;
 use rustc_hash::FxHashMap;
 
-/// Renamed columns: the field name, and the column's name in earlier versions.
+/// The catalog columns that were renamed between PostgreSQL versions: the row struct's field name, and the column's
+/// name in earlier versions.
 const RENAMED_COLUMNS: [(&str, &str); 2] = [("colllocale", "colliculocale"), ("datlocale", "daticulocale")];
 
 /// The columns of a catalog in one version.
@@ -16,7 +18,8 @@ pub(crate) struct Layout {
     name: &'static str,
     /// The names and type OIDs of the catalog's columns, in order.
     pub(crate) columns: Vec<(&'static str, Oid)>,
-    /// For each field of the row struct, the position of its column, or `None` if this version lacks the column.
+    /// For each field of the row struct, the position of its column, or `None` if the cluster's PostgreSQL version
+    /// lacks the column.
     field_positions: Vec<Option<usize>>,
 }
 
@@ -27,7 +30,8 @@ impl Layout {
         &LAYOUTS[&catalog.oid]
     }
 
-    /// Reads a field from a row. `default` is used for NULL, and for a column that this version lacks.
+    /// Reads a field from a row. `default` is used for NULL, and for a column that the cluster's PostgreSQL version
+    /// lacks.
     pub(crate) fn read<T: Field>(&self, row: &[Datum], field: usize, default: Option<T>) -> PgResult<T> {
         let position = self.field_positions[field];
         match (position.and_then(|at| row.get(at)).unwrap_or(&Datum::Null), default) {
@@ -51,8 +55,8 @@ impl Layout {
     }
 }
 
-/// Builds the layouts from the raw text of the `pg_attribute` data file, since its rows cannot be decoded without a
-/// layout.
+/// Builds each catalog's column layout from the raw text of the `pg_attribute` data file. The file cannot be read as
+/// typed rows, because decoding a row needs a layout.
 fn build_layouts() -> FxHashMap<Oid, Layout> {
     let (header, lines) = files::header_and_rows("pg_attribute");
     let attnum = header.split('\t').position(|name| name == "attnum").expect("columns have numbers");

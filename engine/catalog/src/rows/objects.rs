@@ -1,4 +1,4 @@
-//! Schemas, dependencies, descriptions, labels, extensions, statistics, large objects.
+//! Catalog rows for schemas, dependencies, descriptions, labels, extensions, statistics and large objects.
 
 use super::catalog_row;
 use crate::acl::Acl;

@@ -1,4 +1,4 @@
-//! Relations: tables, columns, indexes, constraints, rules, triggers, inheritance.
+//! Catalog rows for relations: tables, columns, indexes, constraints, rules, triggers, inheritance.
 
 use super::catalog_row;
 use crate::acl::Acl;

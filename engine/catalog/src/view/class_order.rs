@@ -11,13 +11,14 @@ const LESS_STRATEGY: i16 = 1;
 const EQUAL_STRATEGY: i16 = 3;
 const GREATER_STRATEGY: i16 = 5;
 
-/// The order of a user-defined B-tree operator class that reuses its type's built-in operators. The class's comparison
-/// function must be consistent with those operators.
+/// The sort order of a user-defined B-tree operator class that reuses its type's built-in operators. The class's
+/// comparison function must be consistent with those operators.
 #[derive(Debug)]
 pub struct DerivedOrder {
     /// The built-in operator family whose operators the user-defined class reuses.
     pub family: Oid,
-    /// Whether the order is reversed: the class's "less than" is the built-in family's "greater than".
+    /// Whether the operator class reverses the built-in order: its "less than" operator is the built-in operator
+    /// family's "greater than".
     pub is_reversed: bool,
     /// The `pg_amop` rows of the class's "less than" and "equal" operators.
     pub less_and_equal_operators: [Arc<PgAmop>; 2],

@@ -74,7 +74,7 @@ impl CatalogView<'_> {
             || self.first_role_with_admin_option(&self.role_and_memberships(role, false)?, of)?.is_some())
     }
 
-    /// Returns the first of `roles` that was directly granted the admin option on `of`.
+    /// Returns the first role in `roles` that was directly granted membership in the role `of` WITH ADMIN OPTION.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
@@ -108,7 +108,7 @@ impl CatalogView<'_> {
             .map(|row| &*row.label == "true"))
     }
 
-    /// Returns the role and all roles reachable from it through memberships that have this option.
+    /// Returns the role and all roles reachable from it through memberships that have the given membership option.
     fn reachable_roles(&self, role: Oid, option: Option<MembershipOption>) -> PgResult<Vec<Oid>> {
         let mut roles = vec![role];
         let (mut next, has_columns) = (0, Behavior::MembershipsByGrantor.is_on());

@@ -153,7 +153,7 @@ impl CatalogView<'_> {
         if is_mixed { self.collator_by_field(type_oid) } else { Ok(common) }
     }
 
-    /// Returns a collator with a separate collator per field, for a composite type or an array of one.
+    /// Returns a collator that holds a separate collator for each field, for a composite type or an array of one.
     fn collator_by_field(&self, type_oid: Oid) -> PgResult<Option<&'static Collator>> {
         let info = self.require_type_info(self.base_type(type_oid, -1)?.0)?;
         if info.typtype != 'c' {

@@ -26,10 +26,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 #[derive(Debug)]
 pub struct Dependencies {
     recorded_state: CatalogState,
-    /// The keys that were looked up. `None` means a dependency on all of the catalogs.
+    /// The keys of the catalog lookups that were made. `None` means a dependency on all of the catalogs.
     keys: Option<Arc<[Key]>>,
-    /// The latest [`CatalogState`] in which the lookups were verified to give the same results, stored as its two
-    /// fields.
+    /// The latest [`CatalogState`] in which the recorded lookups were verified to give unchanged results, stored as
+    /// that struct's two fields.
     last_verified_state: [AtomicU64; 2],
 }
 
@@ -42,17 +42,18 @@ impl Dependencies {
         }
     }
 
-    /// Creates a dependency on all of the catalogs in this state.
+    /// Creates a dependency on all of the catalogs, as they are in `state`.
     pub fn on_all_catalogs(state: CatalogState) -> Dependencies {
         Dependencies::new(state, None)
     }
 
-    /// Whether the dependencies may include the current transaction's own changes, and so become invalid when it ends.
+    /// Whether the dependencies may include the current transaction's own catalog changes, and so become invalid when
+    /// that transaction ends.
     pub fn may_include_uncommitted_changes(&self) -> bool {
         self.keys.is_none() && self.recorded_state.local_change_generation != 0
     }
 
-    /// Interns the key list, so that sessions with the same list share one copy.
+    /// Interns the list of catalog cache keys that are depended on, so that sessions with the same list share one copy.
     pub fn intern(&mut self) {
         static INTERNED_KEY_LISTS: Interner<[Key]> = Interner::empty();
         self.keys.iter_mut().for_each(|keys| INTERNED_KEY_LISTS.intern(keys));
@@ -80,7 +81,8 @@ fn state_fields(state: CatalogState) -> [u64; 2] {
 #[derive(Debug, Default)]
 pub(super) struct DependencyRecorder {
     is_recording: AtomicBool,
-    /// The keys of each active recording, innermost last. `None` means a dependency on all of the catalogs.
+    /// The lookup keys collected by each active recording, innermost last. `None` means a dependency on all of the
+    /// catalogs.
     recordings: Mutex<Vec<Option<HashSet<Key, FxBuildHasher>>>>,
     /// The relations collected by [`SessionCatalog::collect_named_relations`], while it runs.
     pub(super) named_relations: Mutex<Option<Vec<Oid>>>,
@@ -134,7 +136,8 @@ impl Drop for DependencyRecording<'_> {
 }
 
 impl SessionCatalog {
-    /// Starts recording lookups. `state` is the [`CatalogView::state`] of the oldest view that will be used.
+    /// Starts recording lookups. `state` is the [`CatalogView::state`] of the oldest catalog view through which the
+    /// lookups will be made.
     pub fn start_recording(&self, state: Option<CatalogState>) -> DependencyRecording<'_> {
         self.dependency_recorder.recordings.lock().push(Some(HashSet::default()));
         self.dependency_recorder.is_recording.store(true, Relaxed);
@@ -204,8 +207,8 @@ impl<'a> CatalogView<'a> {
         is_good
     }
 
-    /// Makes the plans whose dependencies are being recorded depend on all of the catalogs, so that any catalog change
-    /// invalidates them.
+    /// Makes every plan that is currently recording its dependencies depend on all catalogs, so that any catalog change
+    /// invalidates it.
     pub fn depend_on_all_catalogs(&self) {
         self.session.dependency_recorder.add_all_catalogs();
     }

@@ -25,7 +25,7 @@ const FILE_PATH_PARAMETERS: [&str; 4] =
     ["extension_control_path", "extension_destdir", "redoubt.extension_path", "redoubt.tsearch_data"];
 const PASSWORD_CATALOGS: [&str; 5] =
     ["pg_authid", "pg_shadow", "pg_statistic", "pg_subscription", "pg_user_mapping"];
-/// The symbol prefixes of the built-in functions that members of `rds_superuser` may execute but PUBLIC may not.
+/// The C symbol prefixes of the built-in functions that members of `rds_superuser` may execute but PUBLIC may not.
 const ADMIN_FUNCTION_SYMBOL_PREFIXES: [&str; 10] = [
     "amcheck:",
     "aws_s3:",
@@ -89,7 +89,8 @@ impl CatalogView<'_> {
         Ok(self.has_rds_setting(row.oid)?.then_some(row.oid))
     }
 
-    /// Whether [`RdsRole::MARKER_SETTING`], which marks a role as an RDS role, is on for a role in all databases.
+    /// Whether a role has [`RdsRole::MARKER_SETTING`], which marks it as an RDS role, turned on in its settings for all
+    /// databases.
     pub fn has_rds_setting(&self, role: Oid) -> PgResult<bool> {
         let rows: Vec<PgDbRoleSetting> = self.probe(index::DB_ROLE_SETTING, &[0, role].map(Datum::Oid))?;
         Ok(rows.iter().flat_map(|row| &row.setconfig).any(|list| RdsRole::has_marker_setting(list)))

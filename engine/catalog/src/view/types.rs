@@ -73,7 +73,8 @@ impl Type {
     }
 }
 
-/// The symbol of the input function of a base type that is not built in.
+/// Returns the symbol (`prosrc`) of a type's input function, if the type is a base type that is neither built in nor an
+/// array.
 fn input_symbol(store: &dyn Store, row: &PgType) -> PgResult<Option<Arc<str>>> {
     if row.typtype != 'b' || builtin_type(row.oid).is_some() || (row.typelem != 0 && row.typlen == -1) {
         return Ok(None);

@@ -175,7 +175,7 @@ impl PhysicalExtensionCodec for TaskCodec {
     }
 }
 
-/// The state needed to build the nodes of a received task.
+/// The state that a read replica needs to build the plan nodes of a task that it has received.
 struct ReceivedTaskState {
     peers: Arc<Peers>,
     eval_context: Arc<EvalContext>,

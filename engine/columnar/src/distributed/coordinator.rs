@@ -1,5 +1,5 @@
-//! The coordinator is the instance that the client is connected to. It chooses readers, sends them their tasks, and
-//! runs the top stage itself.
+//! The coordinator of a distributed query is the instance that the client is connected to. It chooses read replicas,
+//! sends them their tasks, and runs the top stage itself.
 
 use super::codec::TaskCodec;
 use super::peers::{Peers, TASK_OPTIONS_HEADER, TaskOptions, reader_url};
@@ -51,8 +51,8 @@ pub(crate) struct ReaderSet {
 }
 
 impl ReaderSet {
-    /// Chooses the readers that run a statement. Returns `None` unless at least two readers can see the same data as
-    /// the statement. A reader cannot see state that is private to the statement's transaction.
+    /// Chooses the read replicas that run a statement. Returns `None` unless at least two of them can see the same data
+    /// as the statement. A replica cannot see state that is private to the statement's transaction.
     pub(crate) fn choose(distribution: &DistributionOptions, ctx: &ExecContext<'_>) -> Option<ReaderSet> {
         let txn = ctx.storage.txn;
         let is_private = txn.top_xid().is_some()
@@ -145,7 +145,8 @@ impl ChannelResolver for CoordinatorChannelResolver {
     }
 }
 
-/// A worker channel that wraps plans in [`TaskExec`]s and collects their metrics.
+/// A channel to a worker on a read replica. It wraps the plans that it sends in [`TaskExec`]s, and collects their
+/// metrics.
 struct TaskChannel {
     inner: Box<dyn WorkerChannel>,
     query: Arc<DistributedQuery>,

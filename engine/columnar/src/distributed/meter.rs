@@ -1,4 +1,5 @@
-//! Records a plan node's row count and time under its node ID, so that EXPLAIN ANALYZE can sum them over all readers.
+//! Records a plan node's row count and time under its node ID, so that EXPLAIN ANALYZE can sum them over all read
+//! replicas.
 
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -27,7 +28,8 @@ fn metric_names(node: NodeId) -> [String; 3] {
     ["loops", "rows", "nanoseconds"].map(|what| format!("{what} of {}", node.0))
 }
 
-/// Returns a node's summed statistics. Each task that ran the node counts as one loop.
+/// Returns a node's statistics, summed over all tasks of a distributed query. Each task that ran the node counts as one
+/// loop.
 pub(super) fn sum_node_stats(meters: &MetricsSet, node: NodeId) -> NodeStats {
     let [loops, rows, nanoseconds] =
         metric_names(node).map(|name| meters.sum_by_name(&name).map_or(0, |sum| sum.as_usize() as u64));

@@ -1,4 +1,4 @@
-//! An instance's gRPC connections: outgoing to each reader, and incoming from each instance that sends it tasks.
+//! An instance's gRPC connections: outgoing to each read replica, and incoming from each instance that sends it tasks.
 
 use super::ReaderDirectory;
 use super::codec::TaskCodec;
@@ -33,7 +33,7 @@ pub(super) const TASK_OPTIONS_HEADER: &str = "redoubt-terms";
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 
-/// The options that a reader needs before it can decode a task.
+/// The options that a read replica needs before it can decode a task.
 #[derive(Serialize, Deserialize)]
 pub(super) struct TaskOptions {
     pub build: String,
@@ -49,7 +49,8 @@ pub struct Peers {
     pub(super) engine: Arc<Engine>,
     pub(super) cache_bytes: usize,
     temporary_directory: PathBuf,
-    /// A counter for naming tasks' temporary files. It counts down, because sessions use the positive numbers.
+    /// A counter for naming tasks' temporary files. It counts down, because the positive numbers name the temporary
+    /// files of sessions.
     next_task_id: AtomicI32,
     channels: Mutex<HashMap<u64, Channel>>,
     /// Passes accepted sockets to the gRPC server, which starts on the first connection.
@@ -86,7 +87,7 @@ impl Peers {
         })
     }
 
-    /// Runs the tasks received over a socket. The cluster has already verified that the peer is an instance.
+    /// Runs the tasks received over a socket. The cluster has already verified that the peer is one of its instances.
     pub fn serve(self: &Arc<Self>, socket: UnixStream) {
         let Ok(runtime) = runtime() else { return };
         let incoming = self.incoming_sockets.get_or_init(|| {
@@ -128,7 +129,7 @@ impl Peers {
         Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(environment).build())
     }
 
-    /// Returns the channel to a reader. It connects on first use, and reconnects after a failure.
+    /// Returns the channel to a read replica. It connects on first use, and reconnects after a failure.
     pub(super) fn channel(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
         let reader: u64 = url.path().parse().map_err(|_| exec_datafusion_err!("{url} names no reader"))?;
         let mut channels = self.channels.lock();

@@ -1,7 +1,7 @@
 //! Splits a plan into stages at the points where rows cross between instances.
 //!
-//! Every reader can read every table. So a stage splits one input among its tasks, and each task gets the other inputs
-//! in full: it reads them itself if they are small, and receives them by broadcast otherwise.
+//! Every read replica can read every table. So a stage splits one input among its tasks, and each task gets the other
+//! inputs in full: it reads them itself if they are small, and receives them by broadcast otherwise.
 
 use super::MeterExec;
 use crate::heap_scan::HeapScanExec;
@@ -172,8 +172,8 @@ impl StagePlanner {
         ))
     }
 
-    /// Distributes a subtree that only scans, filters and projects a table, however small. Returns `None` for other
-    /// subtrees.
+    /// Distributes a subtree that only scans, filters and projects a table, even if the table is small. Returns `None`
+    /// for other subtrees.
     fn distribute_scan(self, node: &ExecPlanRef) -> Result<Option<ExecPlanRef>> {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
             return Ok(Some(Arc::new(scan.split_among_tasks(self.task_count))));

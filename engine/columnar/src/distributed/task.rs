@@ -1,5 +1,5 @@
-//! The part of a stage that one reader runs. It appears as a leaf to `datafusion-distributed`, whose own codec cannot
-//! encode this crate's expressions and aggregates.
+//! The part of a distributed query's stage that one read replica runs. It appears as a leaf to
+//! `datafusion-distributed`, whose own codec cannot encode this crate's expressions and aggregates.
 
 use crate::error::{encode_for_coordinator, to_datafusion};
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -22,8 +22,8 @@ use std::task::{Poll, ready};
 #[derive(Debug)]
 pub(super) struct TaskExec {
     /// One reference to the plan for each partition that has not started yet. Each is released when its partition
-    /// starts, because a plan keeps its hash tables alive, and `datafusion-distributed` keeps this node for a while
-    /// after the query.
+    /// starts. Otherwise the plan's hash tables would outlive the query, because `datafusion-distributed` keeps this
+    /// node for a while afterwards.
     plans: Mutex<Vec<Option<Arc<dyn ExecutionPlan>>>>,
     properties: Arc<PlanProperties>,
     snapshot: Snapshot,

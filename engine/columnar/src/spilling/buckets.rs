@@ -23,8 +23,8 @@ use tokio::task::yield_now;
 
 pub(crate) type BatchStream = BoxStream<'static, Result<RecordBatch>>;
 
-/// The hash seed for bucketing. It differs from those of hash tables and of repartitioning, so that rows which collide
-/// in one hash do not collide in the next.
+/// The hash seed for assigning rows to spill buckets. It differs from the seeds of hash tables and of repartitioning,
+/// so that rows which collide in one hash do not collide in the next.
 const HASH_SEED: u64 = 0x6275_636b_6574_7300;
 
 /// Describes the rows to partition into buckets, and their keys.
@@ -75,7 +75,7 @@ impl BucketWriter {
         BucketWriter { spec, hash_state: RandomState::with_seed(HASH_SEED + level), files }
     }
 
-    /// Creates a single bucket, which preserves the order of its rows.
+    /// Creates a writer with a single bucket, which preserves the order of its rows.
     pub(crate) fn single(env: Arc<RuntimeEnv>, schema: SchemaRef, compute_time: Time) -> BucketWriter {
         BucketWriter::new(
             BucketSpec { env, schema, keys: Vec::new(), nulls_go_to_any_bucket: false, compute_time },

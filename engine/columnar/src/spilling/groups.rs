@@ -103,7 +103,8 @@ impl GroupTable {
         self.group_indices.iter().filter(|group| **group < old).count() * 2 < self.group_indices.len()
     }
 
-    /// Empties the table and returns the keys, followed by the columns that `emit` returns for each call.
+    /// Empties the table of groups. Returns the key columns, followed by the columns that `emit` returns for each
+    /// aggregate call.
     fn drain(
         &mut self,
         schema: &SchemaRef,
@@ -179,7 +180,8 @@ impl SpillingAggregator {
         Ok(None)
     }
 
-    /// Aggregates an input. Leaves its groups in the table if they fit, and otherwise returns them in buckets.
+    /// Aggregates an input. If its groups fit in memory, leaves them in the hash table. Otherwise spills them and
+    /// returns the buckets.
     async fn aggregate_input(&mut self, mut input: BatchStream, level: u64) -> Result<Vec<Bucket>> {
         let has_states =
             level > 0 || *as_aggregate(&self.operator.node).mode() == AggregateMode::FinalPartitioned;

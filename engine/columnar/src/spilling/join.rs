@@ -22,7 +22,7 @@ use table::{BuildBuffer, BuildSideSize, join_side_keys};
 /// The number of buckets for an input of unknown size.
 const INITIAL_BUCKETS: usize = 32;
 
-/// One value per partition, which that partition takes exactly once.
+/// One value per DataFusion partition. Each partition takes its own value exactly once.
 struct PerPartition<T>(Mutex<Vec<Option<T>>>);
 
 impl<T> PerPartition<T> {
@@ -36,7 +36,7 @@ impl<T> PerPartition<T> {
     }
 }
 
-/// The shared future of the build phase. Whichever partition is polled for rows drives it.
+/// The shared future of a hash join's build phase. It is driven by whichever partition is polled for rows.
 type BuildFuture = Shared<BoxFuture<'static, Result<Arc<PerPartition<BatchStream>>, Arc<DataFusionError>>>>;
 
 #[derive(Default)]

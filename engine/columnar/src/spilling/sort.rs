@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// The number of runs merged at once.
 const MERGE_FAN_IN: usize = 32;
 const MIN_BATCH_ROWS: usize = 64;
-/// Sorting and merging need this multiple of the memory that the rows themselves take.
+/// Sorting and merging need this many times the memory that the rows themselves take.
 const SORT_MEMORY_FACTOR: usize = 2;
 
 /// A run of sorted rows in a file.

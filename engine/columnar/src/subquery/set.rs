@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 pub(crate) const MAX_KEY_COLUMNS: usize = 4;
 /// The memory overhead per member, in addition to its bytes.
 const MEMBER_OVERHEAD_BYTES: usize = 32;
-/// The size of the length prefix before each column of a member. A NULL has length zero.
+/// The size of the length prefix before each column of an encoded row in the set. A NULL has length zero.
 const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
 
 /// A bitmask of the columns that are NULL.
@@ -84,7 +84,7 @@ impl InSet {
         Ok(if is_unknown { Datum::Null } else { Datum::Bool(false) })
     }
 
-    /// Encodes a row as a set member, treating the columns in `nulls` as NULL.
+    /// Encodes a row in the form that the set stores, treating the columns in `nulls` as NULL.
     fn encode(&self, values: &[Datum], nulls: NullMask, bytes: &mut Vec<u8>) -> PgResult<()> {
         bytes.clear();
         for (at, (value, type_oid)) in values.iter().zip(&self.types).enumerate() {

@@ -19,7 +19,8 @@ pub(crate) struct MovingAggregate<'a> {
     call: &'a AggCall,
     readers: Vec<ColumnReader<'a>>,
     filter: Option<&'a BooleanArray>,
-    /// The buffer for the transition function's arguments: a place for the state, followed by one row's arguments.
+    /// The buffer for the transition function's arguments: the first element is for the state, and the rest are one
+    /// row's arguments.
     args: Vec<Datum>,
     state: GroupState,
     /// The range of rows aggregated into the state, if they are consecutive.

@@ -119,8 +119,8 @@ struct AggregateCallSpec {
 struct AggregateBuilder {
     ops: Vec<BatchOp>,
     outputs: Vec<OutputColumn>,
-    /// The input columns to group by. If a column is the key value itself, it comes with the slot that receives the
-    /// value.
+    /// The input columns to group by. If a column holds the key's own value rather than an encoding of it, it comes
+    /// with the slot that receives the value.
     keys: Vec<(usize, Option<(Slot, Repr)>)>,
     calls: Vec<AggregateCallSpec>,
     /// The number of input columns so far.
@@ -136,7 +136,7 @@ impl AggregateBuilder {
         self.column_count - 1
     }
 
-    /// Adds a grouping key. `out` receives its value from the group's first row.
+    /// Adds a grouping key. The slot `out` receives the key's value from the group's first row.
     fn add_key(&mut self, plan: &Plan, key: &GroupKey, repr: Repr, out: Slot) -> TranslateResult<()> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
             return reject("grouping by a custom operator");
@@ -154,7 +154,7 @@ impl AggregateBuilder {
         Ok(())
     }
 
-    /// Adds a call that returns a slot's value from the group's first row.
+    /// Adds an aggregate call that returns a slot's value from the group's first row.
     fn add_first_value(&mut self, slot: Slot, repr: Repr, out: Slot) {
         let at = self.push(OutputColumn::Slot(slot, repr));
         self.calls.push(AggregateCallSpec {
@@ -396,7 +396,7 @@ impl Translator<'_> {
         Ok(args)
     }
 
-    /// Checks an aggregate call, and adds it and its argument columns to `grouping`.
+    /// Checks that an aggregate call can be translated, and adds it and its argument columns to `grouping`.
     fn add_aggregate_call(
         &mut self,
         id: NodeId,

@@ -23,8 +23,8 @@ use redoubt_plan::program::{CompiledValue, Step};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
-/// The number of inner rows from which a nested loop's outer batches are split into slices. Joining a whole batch would
-/// otherwise occupy the thread for too long.
+/// The minimum number of inner rows at which a nested loop's outer batches are split into slices. Joining a whole batch
+/// would otherwise occupy the thread for too long.
 const MIN_INNER_ROWS_FOR_SLICING: f64 = 256.0;
 
 /// One input of a join, with its key columns after its other columns.
@@ -184,7 +184,7 @@ impl Translator<'_> {
         Ok(repr)
     }
 
-    /// Appends key columns to the columns that are needed from a join input.
+    /// Appends the join's key columns after the other columns that are needed from one of its inputs.
     fn append_key_columns(
         &mut self,
         id: NodeId,
@@ -275,7 +275,8 @@ fn find_source_scan(
     }
 }
 
-/// Chooses how a join key is compared: in its own layout, widened to 64 bits, or as a normalised key.
+/// Chooses how a join key is compared: in its own Arrow layout, widened to 64 bits, or as a normalised
+/// (memory-comparable) key.
 fn join_key_column(
     key: &HashKey,
     value: &CompiledValue,

@@ -1,4 +1,4 @@
-//! Infers the layout of each slot, and checks that all steps of a program can be translated.
+//! Infers the Arrow layout of each slot, and checks that all steps of a program can be translated.
 
 use super::{TranslateResult, Translator, Untranslatable, reject};
 use crate::repr::Repr;
@@ -18,7 +18,7 @@ pub(crate) fn type_name(type_oid: Oid) -> String {
 }
 
 impl Translator<'_> {
-    /// Records a slot's layout, which must be the same throughout the subtree.
+    /// Records a slot's Arrow layout, which must be the same throughout the offloaded subtree.
     pub(super) fn set_layout(&mut self, slot: Slot, repr: Repr) -> TranslateResult<()> {
         match self.slot_layouts.insert(slot, repr) {
             Some(known) if known != repr => reject("a value that has one type here and another there"),
@@ -35,12 +35,14 @@ impl Translator<'_> {
             .or_else(|| Repr::for_datum(&self.eval_context.frame[slot.index()]))
     }
 
-    /// Like [`Translator::slot_layout`], but returns the heap-encoded layout for a slot that is always NULL.
+    /// Like [`Translator::slot_layout`], but returns the Arrow layout of heap-encoded values for a slot that is always
+    /// NULL.
     pub(super) fn layout_or_encoded(&self, slot: Slot) -> Repr {
         self.slot_layout(slot).unwrap_or(Repr::Encoded)
     }
 
-    /// Copies one slot's layout to another. A slot that is always NULL gets none; its consumers choose one by its type.
+    /// Copies one slot's Arrow layout to another slot. A slot that is always NULL gets no layout; the code that reads
+    /// it chooses one from its SQL type.
     pub(super) fn copy_layout(&mut self, from: Slot, to: Slot) -> TranslateResult<Repr> {
         if let Some(repr) = self.slot_layout(from) {
             self.set_layout(to, repr)?;
@@ -54,8 +56,8 @@ impl Translator<'_> {
         type_layout(base_type(&self.plan.base_types, type_oid))
     }
 
-    /// Returns the layout of an array constructed in the subtree. Arrays of a domain over `character` are rejected:
-    /// without the catalog, their keys would include trailing spaces.
+    /// Returns the Arrow layout of an array constructed in the offloaded subtree. Arrays of a domain over `character`
+    /// are rejected: without access to the catalog, their comparison keys would wrongly include trailing spaces.
     pub(super) fn array_layout(&self, element: Oid) -> TranslateResult<Repr> {
         if element != types::BPCHAR && base_type(&self.plan.base_types, element) == types::BPCHAR {
             return reject("arrays of a domain over character");
@@ -158,7 +160,8 @@ impl Translator<'_> {
     }
 }
 
-/// Returns the result layout if a call is a binary-compatible cast, such as from `integer` to `oid`.
+/// Returns the Arrow layout of a call's result, if the call is a binary-compatible cast, such as from `integer` to
+/// `oid`.
 fn binary_cast_layout(site: &CallSite) -> Option<Repr> {
     let (0, "", &[from]) = (site.proc_oid, &*site.name, &*site.arg_types) else { return None };
     Repr::for_type(from).and(Repr::for_type(site.result_type)).filter(|_| can_relabel(from, site.result_type))

@@ -1,6 +1,6 @@
 //! Determines where row order matters. The planner omits a sort if the rows are already sorted, and relies on nested
-//! loops and Append to preserve that order. DataFusion's nested loop does not, and its union does so only when read in
-//! a single partition.
+//! loops and Append to preserve that order. DataFusion's nested loop does not preserve order, and its union preserves
+//! it only when read in a single partition.
 
 use super::group::{self, depends_on_order};
 use redoubt_plan::aggregate::AggStrategy;

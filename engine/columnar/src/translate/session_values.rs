@@ -1,5 +1,5 @@
-//! Finds the steps whose values the session can provide in advance (`crate::session_values`). These values are not sent
-//! to readers, so such queries are not distributed.
+//! Finds the program steps whose values the session can provide in advance (`crate::session_values`). These values are
+//! not sent to read replicas, so queries that need them are not distributed.
 
 use super::layout::type_layout;
 use super::{TranslateResult, Translator, reject};
@@ -13,7 +13,8 @@ use redoubt_plan::program::{CallSiteId, Program, Step};
 const SET_CONFIG_OID: Oid = 2078;
 
 impl Translator<'_> {
-    /// Checks and registers a call that the session must evaluate, and returns the layout of its result.
+    /// Checks and registers a function call that the session must evaluate in advance, and returns the Arrow layout of
+    /// its result.
     pub(super) fn request_session_call(
         &mut self,
         (function, id): (ScalarFn, CallSiteId),
@@ -32,8 +33,8 @@ impl Translator<'_> {
         type_layout(site.result_type)
     }
 
-    /// Checks a type that is cast to or from text, and returns its layout. For an enum, requests its labels from the
-    /// session.
+    /// Checks that a cast of this type to or from text can be translated, and returns the type's Arrow layout. For an
+    /// enum, requests its labels from the session.
     pub(super) fn check_text_cast(&mut self, type_oid: Oid) -> TranslateResult<Repr> {
         if self.plan.base_types.get(&type_oid) != Some(&types::ANYENUM) {
             return type_layout(type_oid);

@@ -13,7 +13,7 @@ pub(crate) fn is_uncorrelated(plan: &Plan, root: NodeId) -> bool {
 }
 
 impl Translator<'_> {
-    /// Checks that a subquery can be translated, and returns the layout of its value.
+    /// Checks that a subquery can be translated for DataFusion, and returns the Arrow layout of its value.
     pub(super) fn check_subquery(&mut self, id: SubPlanId) -> TranslateResult<Option<Repr>> {
         let subplan = &self.plan.subplans[id.index()];
         if !is_uncorrelated(self.plan, subplan.root) {

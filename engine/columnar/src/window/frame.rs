@@ -61,8 +61,8 @@ pub(crate) type FrameRanges = [Range<usize>; 3];
 pub(super) struct Frames<'a> {
     pub frame: &'a FrameSpec,
     pub peers: &'a PeerGroups,
-    /// The precomputed rows for RANGE bounds with an offset: one list for the start bound and one for the end bound,
-    /// each with one row per peer group.
+    /// The precomputed row numbers for RANGE bounds with an offset: one list for the start bound and one for the end
+    /// bound, each with one entry per peer group.
     pub range_bounds: [Vec<u32>; 2],
 }
 

@@ -1,10 +1,12 @@
-//! Sliding-window aggregation without an inverse function. It uses two stacks, so that each row is combined only twice.
+//! Sliding-window aggregation without an inverse function. It uses two stacks, so that each row takes part in only two
+//! combine operations.
 
 use super::frame::FrameRanges;
 use redoubt_error::PgResult;
 use std::ops::Range;
 
-/// Calls `emit` with the combined state of each frame's rows. `combine` adds later rows to earlier ones.
+/// Calls `emit` with the aggregate state of each frame's rows. `combine` merges the state of later rows into that of
+/// earlier rows.
 pub(super) fn aggregate_sliding_frames<S: Clone + Default>(
     frames: impl Iterator<Item = FrameRanges>,
     row_state: impl Fn(usize) -> PgResult<S>,

@@ -100,7 +100,7 @@ pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> 
     }
 }
 
-/// Returns the foreign server defined for this bucket, or else one without a `bucket` option.
+/// Returns the foreign server defined for this bucket, or else a server without a `bucket` option.
 fn find_server_for_bucket(scope: &StatementScope<'_>, bucket: &str) -> PgResult<PgForeignServer> {
     let wrappers = scope.catalog().scan::<PgForeignDataWrapper>()?;
     let wrapper = wrappers.iter().find(|row| &*row.fdwname == "aws_s3").map(|row| row.oid);

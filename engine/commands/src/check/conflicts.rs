@@ -15,8 +15,8 @@ use redoubt_plan::metadata::IndexInfo;
 /// directly, and at most this many are compared.
 pub(super) const MAX_UNINDEXED_ROWS: usize = 1000;
 
-/// Checks the uniqueness or exclusion constraint of an index. `unindexed` is the sorted list of all rows that an index
-/// search may miss, if that is known.
+/// Checks the uniqueness or exclusion constraint of an index. `unindexed` lists, in order, all rows that an index
+/// search may miss, or is `None` if they are not known.
 pub(super) fn check_conflicts(
     rows: &VisibleRows<'_>,
     ctx: &ExecContext<'_>,

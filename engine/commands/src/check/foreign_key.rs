@@ -74,7 +74,7 @@ struct OrphanRows {
     count: u64,
     /// The keys of the first few rows that have no referenced row, as text.
     examples: Vec<String>,
-    /// The values of `repair::ROW_IDENTITY_SQL` for the first rows that have no referenced row.
+    /// The values of `repair::ROW_IDENTITY_SQL` for the first few rows that have no referenced row.
     row_identities: Vec<String>,
 }
 
@@ -120,7 +120,7 @@ fn find_orphans(
     })
 }
 
-/// Returns the SQL condition that row `fk` has no matching referenced row.
+/// Returns the SQL condition that is true if the referencing row, aliased as `fk`, has no matching referenced row.
 fn orphan_condition(
     scope: &StatementScope<'_>,
     key: &PgConstraint,

@@ -22,7 +22,7 @@ struct IndexFaults {
     repeated_entries: FaultyRows,
     wrong_values: FaultyRows,
     dangling_entries: FaultyRows,
-    /// The TIDs of the first rows that are missing from the index.
+    /// The TIDs of the first few rows that are missing from the index.
     unindexed_tids: Vec<Tid>,
 }
 

@@ -14,7 +14,8 @@ use redoubt_plan::metadata::IndexInfo;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{canonical_sql, read_standalone_expression, table_shape};
 
-/// SET commands that prevent a damaged index, a constraint or a policy from affecting which rows a repair changes.
+/// SET commands that prevent a damaged index, a constraint or a policy from affecting which rows a repair statement
+/// changes.
 const FULL_SCAN_SETTINGS_SQL: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off; \
                               SET LOCAL constraint_exclusion = off; SET LOCAL row_security = off;";
 /// A SET command that prevents a DELETE from cascading to referencing rows.
@@ -22,7 +23,8 @@ const DISABLE_CASCADES_SQL: &str = "SET LOCAL session_replication_role = replica
 /// SET commands for the settings that the names and constants in a deparsed expression depend on.
 const DEPARSE_SETTINGS_SQL: &str =
     "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL array_nulls = on; SET LOCAL xmloption = content;";
-/// The settings that casts depend on. A repair runs with the same values as the check that found the rows.
+/// The settings that casts depend on. A repair statement runs with the values that these settings had when the damaged
+/// rows were found.
 const CAST_SETTING_NAMES: [&str; 7] = [
     "TimeZone",
     "DateStyle",
@@ -43,7 +45,8 @@ pub(super) fn wrap_in_transaction(statement: &str) -> String {
     format!("BEGIN; {FULL_SCAN_SETTINGS_SQL}\n{};\nCOMMIT;", escape_literals(statement))
 }
 
-/// Wraps a statement that contains a table's expressions in a transaction with the settings that they depend on.
+/// Wraps a statement that contains a table's expressions in a transaction that first applies the settings which those
+/// expressions depend on.
 fn wrap_with_expression_settings(rows: &VisibleRows<'_>, statement: &str) -> PgResult<String> {
     let mut settings = Vec::new();
     for name in CAST_SETTING_NAMES {
@@ -85,8 +88,8 @@ fn violation_condition(rows: &VisibleRows<'_>, condition: &Expr, found: &FaultyR
     })
 }
 
-/// Whether deparsing and reparsing the expression gives the same expression. It may not, because IS DISTINCT FROM,
-/// NULLIF and a simple CASE cannot name their operator.
+/// Whether deparsing and reparsing the expression gives the same expression. The result can differ, because SQL has no
+/// syntax to specify the operator in IS DISTINCT FROM, NULLIF or a simple CASE.
 fn survives_deparsing(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<bool> {
     match read_standalone_expression(rows.scope, &deparse(rows, expr)?, Some(&table_shape(rows.table))) {
         Err(error) if matches!(error.class(), ErrorClass::DataException | ErrorClass::SyntaxOrAccessRule) => {
@@ -137,7 +140,8 @@ pub(super) fn delete_violations_sql(
         .transpose()
 }
 
-/// Returns a DELETE statement, or `None` for a system catalog, where deleting is never suggested.
+/// Returns a DELETE statement that repairs the table. Returns `None` for a system catalog, because deleting catalog
+/// rows is never suggested as a repair.
 fn delete_sql(rows: &VisibleRows<'_>, condition: &str) -> PgResult<Option<String>> {
     let (first, table) =
         (disable_cascades_sql(rows.scope, rows.table)?, table_from_item(rows.scope, rows.table)?);

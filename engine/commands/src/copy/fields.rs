@@ -234,7 +234,7 @@ impl Fields {
     }
 }
 
-/// Parses up to `max_digits` digits. The value wraps around at 256, as in PostgreSQL.
+/// Parses up to `max_digits` digits of a numeric escape sequence. The value wraps around at 256, as in PostgreSQL.
 fn parse_numeric_escape(bytes: &[u8], at: &mut usize, radix: u32, max_digits: usize) -> u8 {
     let mut value = 0u32;
     for _ in 0..max_digits {

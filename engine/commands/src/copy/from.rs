@@ -169,7 +169,7 @@ impl CopyTarget {
             .collect())
     }
 
-    /// Returns, for each copied column, whether the option lists it.
+    /// Returns, for each copied column, whether a column-list option such as FORCE_NULL names it.
     pub(super) fn option_flags(&self, named: &ColumnSelection, option: &str) -> PgResult<Vec<bool>> {
         let names = match named {
             ColumnSelection::None => return Ok(vec![false; self.columns.len()]),
@@ -218,7 +218,7 @@ pub(super) struct CopyRows<'a> {
     env: &'a dyn Env,
     error_location: CopyErrorLocation,
     has_read_header: bool,
-    /// The tuple builder that is used once read-ahead starts.
+    /// The builder that converts lines to tuples once read-ahead starts.
     tuple_builder: Option<CopyTupleBuilder>,
     worker_count: usize,
     read_ahead: Option<CopyReadAhead>,

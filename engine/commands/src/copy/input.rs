@@ -26,7 +26,7 @@ pub(super) enum Source<'a> {
     Chunks(Vec<Vec<u8>>),
 }
 
-/// Buffered input, with the position up to which it has been consumed.
+/// The buffered input of COPY FROM, with the position up to which it has been consumed.
 pub(super) struct Input<'a> {
     source: Source<'a>,
     bytes: Vec<u8>,
@@ -115,7 +115,7 @@ impl<'a> Input<'a> {
         interrupts::check()
     }
 
-    /// Appends the source's next bytes without converting them.
+    /// Appends the source's next bytes to the buffer, without converting their encoding.
     fn read_from_source(&mut self) -> PgResult<bool> {
         if self.is_at_end {
             return Ok(false);

@@ -35,7 +35,7 @@ impl SkippedRows {
         SkippedRows { reject_limit, verbosity, skipped_count: 0 }
     }
 
-    /// Counts a skipped row. `location` describes its line, column and value.
+    /// Counts a row skipped by `ON_ERROR ignore`. `location` describes its line, column and value.
     pub(super) fn record_skipped_row(&mut self, table: &str, location: &str, env: &dyn Env) -> PgResult<()> {
         self.skipped_count += 1;
         if self.verbosity == Verbosity::Verbose {

@@ -316,7 +316,7 @@ fn to_option_keyword(name: &str) -> String {
     name.to_uppercase().replace(' ', "_")
 }
 
-/// Checks that the NULL or DEFAULT string is a single unquoted field.
+/// Checks that COPY's NULL or DEFAULT string contains neither the delimiter nor the CSV quote character.
 fn check_marker(
     marker: &str,
     name: &str,

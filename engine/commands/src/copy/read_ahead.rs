@@ -21,10 +21,10 @@ const CHUNK_LINES: usize = 4096;
 const MAX_CHUNK_TUPLE_BYTES: usize = 16 * CHUNK_BYTES;
 /// The number of chunks queued per worker.
 const QUEUED_CHUNKS_PER_WORKER: usize = 3;
-/// A worker's stack size. It equals a session's, because `json` is parsed recursively.
+/// A worker thread's stack size. It is as large as a session's stack, because `json` is parsed recursively.
 const STACK_BYTES: usize = 16 << 20;
 
-/// The number of workers that may still be started, across all sessions. The limit is one per core.
+/// The number of worker threads that may still be started, across all sessions. The total is limited to one per core.
 static AVAILABLE_WORKERS: LazyLock<AtomicUsize> =
     LazyLock::new(|| AtomicUsize::new(std::thread::available_parallelism().map_or(1, usize::from)));
 
@@ -49,7 +49,8 @@ pub(super) struct Line<'a> {
 }
 
 impl CopyReadAhead {
-    /// Starts up to `workers` worker threads. With none, the session converts each chunk itself.
+    /// Starts up to `workers` worker threads. Without workers, the session converts each chunk of lines to tuples
+    /// itself.
     pub(super) fn new(former: CopyTupleBuilder, workers: usize) -> CopyReadAhead {
         let builder = Arc::new(former);
         let workers = (0..workers).map_while(|_| Worker::start(builder.clone())).collect();

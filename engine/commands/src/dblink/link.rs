@@ -17,14 +17,14 @@ pub(super) struct DblinkConnection {
     pub remote: RemoteConnection,
     /// A description of the connection, for error contexts.
     pub description: String,
-    /// The number of open cursors, if `dblink_open` started the current remote transaction.
+    /// The number of open cursors, or `None` unless `dblink_open` started the current remote transaction.
     pub open_cursor_count: Option<usize>,
     /// The last query's error, formatted as libpq would print it.
     pub last_error: Option<String>,
 }
 
 impl DblinkConnection {
-    /// Opens a connection. `target` is the name of a foreign server or a connection string.
+    /// Opens a connection. `target` is either a foreign server's name or a connection string.
     pub(super) fn open(
         scope: &StatementScope<'_>,
         name: Option<&str>,
@@ -59,7 +59,7 @@ impl DblinkConnection {
         Ok(DblinkConnection { remote, description, open_cursor_count: None, last_error: None })
     }
 
-    /// Runs statements and returns the result of the last. Discards any unread results of an earlier query.
+    /// Runs statements and returns the last statement's result. Discards any unread results of an earlier query.
     pub(super) fn run(&mut self, sql: &str, work: &WorkLimits) -> PgResult<StatementOutcome> {
         let outcome = self.run_recording_error(|remote| {
             while remote.next_outcome(work)?.is_some() {}
@@ -86,8 +86,8 @@ impl DblinkConnection {
         }))
     }
 
-    /// Runs `work` on the connection and records any remote error. A lost connection counts as a failure of the remote
-    /// statement. A local error cancels the remote statement.
+    /// Runs `work` on the connection and records any remote error. A lost connection is treated as a failure of the
+    /// remote statement. After a local error, the remote statement is canceled.
     pub(super) fn run_recording_error(
         &mut self,
         work: impl FnOnce(&mut RemoteConnection) -> PgResult<Option<StatementOutcome>>,

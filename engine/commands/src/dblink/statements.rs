@@ -80,7 +80,7 @@ impl KeyedTable {
         })
     }
 
-    /// Returns the index of each key column, paired with its value as a literal.
+    /// Returns the position of each key column, paired with its value as an SQL literal.
     fn key_values(&self, array: &Datum, which: &str) -> PgResult<Vec<(usize, String)>> {
         if array_elements(array).len() != self.key_columns.len() {
             let message = format!("{which} key array length must match number of key attributes");
@@ -99,8 +99,8 @@ impl KeyedTable {
         Ok(Vec::from_iter(self.key_values(array, which)?.into_iter().map(term)).join(" AND "))
     }
 
-    /// Finds the row that has the source key, and returns its values as SQL literals, with the key columns replaced by
-    /// the target key.
+    /// Finds the row that matches the source key values in `args`, and returns its values as SQL literals, with the key
+    /// columns replaced by the target key values in `args`.
     fn target_row(
         &self,
         env: &StatementEnv<'_>,

@@ -26,11 +26,11 @@ use std::sync::Arc;
 
 const EVENT_LOGIN: &str = "login";
 const EVENT_COMMAND_START: &str = "ddl_command_start";
-/// The event whose rows `pg_event_trigger_ddl_commands` returns.
+/// The name of the event during which `pg_event_trigger_ddl_commands` returns rows.
 pub const EVENT_COMMAND_END: &str = "ddl_command_end";
 /// The event whose rows `pg_event_trigger_dropped_objects` returns.
 pub const EVENT_SQL_DROP: &str = "sql_drop";
-/// The event fired before a table rewrite. Its single row contains the table and the reason.
+/// The name of the event fired before a table rewrite. The event's data is a single row with the table and the reason.
 pub const EVENT_TABLE_REWRITE: &str = "table_rewrite";
 
 /// The reason for a table rewrite.

@@ -128,8 +128,8 @@ fn create_and_bind_definitions(
     super::bind_sql_definitions(scope.tx, if has_wrapped { FIRST_NORMAL_OID } else { first }).map(drop)
 }
 
-/// Creates the foreign data wrapper of an extension `x_fdw`. It has the extension's name and uses its functions
-/// `x_fdw_handler` and `x_fdw_validator`.
+/// Creates the foreign data wrapper of an extension named like `x_fdw`. The wrapper has the extension's name and uses
+/// the extension's functions `x_fdw_handler` and `x_fdw_validator`.
 fn create_fdw_for_extension(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<()> {
     let schema = scope.catalog().row_by_oid::<redoubt_catalog::rows::PgNamespace>(schema)?.nspname;
     let [handler, validator] = ["handler", "validator"].map(|part| {

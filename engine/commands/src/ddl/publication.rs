@@ -209,8 +209,8 @@ fn listed_schemas(scope: &StatementScope<'_>, members: &[PublicationObject]) -> 
     Ok(schemas)
 }
 
-/// Locks and returns the listed tables. Inheritance children are included as separate members; partitions are covered
-/// by their parent and are not.
+/// Locks and returns the tables listed for a publication. Inheritance children are included as separate members.
+/// Partitions are not included, because their parent covers them.
 fn listed_tables<'a>(
     tx: Transaction<'_>,
     members: &'a [PublicationObject],

@@ -1,5 +1,5 @@
-//! The `pg_buffercache` extension. The buffer pool has no fixed slots, so a `bufferid` is a page's position in the
-//! session's last listing.
+//! The `pg_buffercache` extension. The buffer pool has no fixed slots, so a `bufferid` is a page's position in the list
+//! of buffers that the session retrieved last.
 
 use super::{invalid_parameter_error, with_locked_relation};
 use redoubt_buffer::{BufferPool, BufferState, Fork, PageId, RelKey};

@@ -9,8 +9,8 @@ use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
 const PAGE_BYTES: u64 = redoubt_page::PAGE_BYTES as u64;
-/// The format version that PostgreSQL 15 reports for B-tree and hash indexes. Tools read it to conclude that an index
-/// needs no rebuild.
+/// The format version that PostgreSQL 15 reports for B-tree and hash indexes. Tools check it to decide whether an index
+/// needs a rebuild.
 const BTREE_AND_HASH_VERSION: Datum = Datum::Int4(4);
 const GIN_VERSION: Datum = Datum::Int4(2);
 

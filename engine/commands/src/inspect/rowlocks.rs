@@ -1,4 +1,5 @@
-//! The `pgrowlocks` extension. There are no multixacts, so `locker` is the last of a row's lockers.
+//! The `pgrowlocks` extension. There are no multixacts, so the `locker` column shows the last of the transactions that
+//! lock a row.
 
 use super::with_locked_relation;
 use redoubt_access::Locker;

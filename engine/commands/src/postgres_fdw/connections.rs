@@ -42,8 +42,8 @@ impl Connections {
         tx.host.foreign_connections().downcast_ref().expect("the session keeps this type")
     }
 
-    /// Checks that the session can move to another instance. `postgres_fdw` connections are no obstacle, because they
-    /// are reopened there.
+    /// Checks that the session can move to another instance. `postgres_fdw` connections do not prevent a move, because
+    /// the other instance reopens them.
     ///
     /// # Errors
     /// Returns the reason why the session cannot move.
@@ -71,7 +71,8 @@ impl Connections {
         Ok(())
     }
 
-    /// Commits or rolls back the remote subtransactions at `level`. Level 0 rolls back the whole transaction.
+    /// Commits or rolls back the remote subtransactions nested deeper than `level`. Level 0 rolls back the whole
+    /// transaction.
     pub fn end_subtransaction_level(&self, level: usize, commits: bool) {
         let mut all = self.fdw_connections.borrow_mut();
         for connection in all.iter_mut().filter(|connection| connection.transaction_depth > level) {
@@ -94,8 +95,8 @@ impl Connections {
         self.fdw_connections.borrow().iter().any(|connection| connection.transaction_depth > 0)
     }
 
-    /// Returns the rows of `postgres_fdw_get_connections` (version 1.2). A connection is valid as long as its options
-    /// are unchanged.
+    /// Returns the rows of `postgres_fdw_get_connections` (version 1.2). A connection is reported as valid as long as
+    /// its server and user mapping options are unchanged.
     pub fn list(&self, scope: &StatementScope<'_>, checks: bool) -> PgResult<Vec<[Datum; 6]>> {
         let (servers, mappings) =
             (scope.catalog().scan::<PgForeignServer>()?, scope.catalog().scan::<PgUserMapping>()?);

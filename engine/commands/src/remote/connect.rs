@@ -1,5 +1,4 @@
-//! Opens a socket to another server, in such a way that an abandoned attempt leaves no socket or thread behind for
-//! long.
+//! Opens a socket to another server. If the attempt is abandoned, its socket and thread are released soon afterwards.
 
 use super::transport::{Address, INTERRUPT_CHECK_INTERVAL, retry_io};
 use super::{check_deadline, connection_failure_error};
@@ -39,8 +38,8 @@ pub(super) fn connect(address: &Address, deadline: Option<Instant>) -> PgResult<
     Err(connection_failure_error(last_error))
 }
 
-/// Connects to one address. The outer error is an interrupt or an expired deadline, after which no other address should
-/// be tried.
+/// Connects to one address. An error in the outer `Result` is an interrupt or an expired deadline, after which no other
+/// address should be tried.
 fn connect_to_address(server: &SockAddr, deadline: Option<Instant>) -> PgResult<io::Result<Socket>> {
     let opened = Socket::new(server.domain(), Type::STREAM, None);
     // The write timeout also applies to connecting.

@@ -56,7 +56,7 @@ impl ConnectionInfo {
         )
     }
 
-    /// Sets a keyword. An empty value is the same as none.
+    /// Sets a keyword. An empty value is treated as not set.
     pub fn set(&mut self, key: &str, value: &str) {
         self.0.insert(key.into(), value.into());
     }
@@ -68,7 +68,7 @@ impl ConnectionInfo {
         }
     }
 
-    /// Formats the info as `key='value' ...`, including the password.
+    /// Formats the connection parameters as `key='value' ...`, including the password.
     pub fn to_text(&self) -> String {
         let given = self.0.iter().filter(|(_, value)| !value.is_empty());
         let pairs =

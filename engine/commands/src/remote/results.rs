@@ -56,7 +56,8 @@ impl RemoteServerStatus {
 }
 
 impl RemoteConnection {
-    /// Sends a query. [`RemoteConnection::next_outcome`] must have read all results of the previous one.
+    /// Sends a query. All results of the previous query must already have been read with
+    /// [`RemoteConnection::next_outcome`].
     pub(crate) fn send_query(&mut self, sql: &str) -> PgResult<()> {
         if std::mem::replace(&mut self.is_busy, true) {
             return Err(connection_failure_error("another command is already in progress"));

@@ -50,7 +50,7 @@ pub fn cluster_table(
     cluster_by_index(tx, verbose, &table, &index)
 }
 
-/// Clusters each partition that the user may maintain, by its own child index.
+/// Clusters each partition that the user may maintain, using that partition's child of the partitioned index.
 fn cluster_partitions(tx: Transaction<'_>, verbose: bool, index: &Index) -> PgResult<()> {
     tx.check_outside_block("CLUSTER")?;
     check_clusterable(index)?;
@@ -108,7 +108,7 @@ pub fn cluster_all(steps: &mut dyn TransactionSteps, verbose: bool) -> PgResult<
     Ok(())
 }
 
-/// Whether the user may cluster a table that the statement does not name explicitly. Otherwise it is skipped.
+/// Whether the user may cluster a table that the statement does not name explicitly. If not, the table is skipped.
 fn may_cluster(scope: &StatementScope<'_>, table: &Relation) -> PgResult<bool> {
     let may = scope.catalog().may_maintain(scope.session_info().user_oid(), &table.class)?;
     if !may && Behavior::MaintainPrivilege.is_on() {

@@ -89,7 +89,7 @@ fn downsample<T>(rows: Vec<&[T]>) -> Vec<&[T]> {
     rows.into_iter().step_by(step.max(1)).collect()
 }
 
-/// Returns the most common elements in sort order, given runs of equal elements. Also returns their frequencies,
+/// Given runs of equal elements, returns the most common elements in sort order, and a list of their frequencies
 /// followed by the minimum and maximum frequency.
 fn most_common_elements<T: Copy>(runs: Vec<&[T]>, rows: f64, target: usize) -> Option<(Vec<T>, Vec<f64>)> {
     let mut runs = Vec::from_iter(runs.into_iter().enumerate());

@@ -19,7 +19,8 @@ use redoubt_statement::stored_text::read_expression;
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// The maximum size of a value in a list of most common combinations. Longer values are excluded.
+/// The maximum size of a value in an extended statistics MCV list (most common value combinations). Longer values are
+/// excluded.
 const MAX_VALUE_BYTES: usize = 1024;
 
 /// Returns the highest statistics target of the columns and statistics objects, which determines the sample size.
@@ -83,7 +84,7 @@ pub(super) fn analyze_statistics_objects(
     Ok(())
 }
 
-/// Projects the sample to one column for each of a statistics object's keys.
+/// Reduces the sampled rows to a statistics object's columns and expressions.
 fn project_keys(
     scope: &StatementScope<'_>,
     table: &Relation,
@@ -158,7 +159,8 @@ fn compute_extended_statistics(
     })
 }
 
-/// Returns an array of `pg_statistic` rows for the expression keys, which start at index `first`.
+/// Returns an array of `pg_statistic` rows for a statistics object's expressions, which are the columns of `desc` from
+/// index `first` on.
 fn expression_statistics(
     scope: &StatementScope<'_>,
     desc: &TupleDesc,
@@ -239,8 +241,8 @@ struct CombinationAnalyzer<'a> {
 }
 
 impl CombinationAnalyzer<'_> {
-    /// Computes statistics for every column set that is formed by adding later columns to `set`. There are at most
-    /// eight columns.
+    /// Computes statistics for every column set that is formed by adding later columns to `set`. A statistics object
+    /// has at most eight columns, which bounds the number of sets.
     fn analyze_supersets(&mut self, set: &[i16], groups: &Groups) -> PgResult<()> {
         let later =
             self.columns.iter().position(|(attno, _)| Some(attno) == set.last()).map_or(0, |at| at + 1);

@@ -51,8 +51,8 @@ const ATTRIBUTE_ARGUMENTS: &[(&str, Oid)] = &[
     ("range_bounds_histogram", TEXT),
 ];
 
-/// Each `stakind` with the names of the arguments for its values and its numbers, in the order in which ANALYZE fills
-/// slots.
+/// Each `stakind`, with the names of the function arguments that supply its `stavalues` and `stanumbers`. The order is
+/// that in which ANALYZE fills the slots.
 const SLOT_KIND_ARGUMENTS: [(i16, Option<&str>, Option<&str>); 7] = [
     (1, Some("most_common_vals"), Some("most_common_freqs")),
     (2, Some("histogram_bounds"), None),

@@ -1,6 +1,6 @@
 //! VACUUM's last step, which truncates the empty pages at a table's end.
 //!
-//! That needs an exclusive lock, so it is done in batches, and other sessions can use the table between them.
+//! Truncation needs an exclusive lock, so it is done in batches, and other sessions can use the table between batches.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,8 @@ const TRUNCATE_MINIMUM_PAGES: u32 = 1000;
 const TRUNCATE_FRACTION_DIVISOR: u32 = 16;
 /// The maximum number of pages truncated per lock acquisition.
 const BATCH_PAGES: u32 = 1024;
-/// How many times the lock is retried between batches, at `RETRY_INTERVAL`, as in PostgreSQL.
+/// How many times acquiring the exclusive lock is retried between batches, once every `RETRY_INTERVAL`, as in
+/// PostgreSQL.
 const LOCK_RETRIES: u32 = 100;
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 

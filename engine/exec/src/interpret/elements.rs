@@ -53,7 +53,8 @@ pub(crate) struct ArrayCache {
 }
 
 impl ArrayCache {
-    /// Records a search of `array`, and returns its hash set if it has been searched often enough in succession.
+    /// Records a search of `array`, and returns the hash set of its elements if the same array has been searched often
+    /// enough in succession.
     pub(super) fn record_search<'c>(
         cache: &'c mut Option<Self>,
         type_oid: Oid,

@@ -1,4 +1,4 @@
-//! The conditions under which rows may be computed ahead of time.
+//! The conditions under which look-ahead may compute input rows before they are needed.
 
 use crate::context::Relations;
 use crate::exec::Exec;
@@ -158,8 +158,8 @@ fn discards_no_rows(plan: &Plan, id: NodeId) -> bool {
     }
 }
 
-/// Whether a program has no subquery. A program with one cannot be run for a later row, because the subquery's state
-/// belongs to the current row.
+/// Whether a program has no subquery. Look-ahead cannot run a program with a subquery for a later row, because the
+/// subquery's state belongs to the current row.
 pub(crate) fn has_no_subquery(program: &Program) -> bool {
     !program.steps.iter().any(|step| matches!(step, Step::SubPlan { .. }))
 }
@@ -186,7 +186,7 @@ fn target_tables(node: &ModifyTable) -> impl Iterator<Item = &ModifyTable> {
     leaves.chain(node.target_tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node)).chain([node])
 }
 
-/// Returns the programs that a ModifyTable runs for a row and that may be volatile.
+/// Returns those of a ModifyTable node's per-row programs that may be volatile.
 fn per_row_programs(node: &ModifyTable) -> impl Iterator<Item = &Program> {
     target_tables(node).flat_map(|table| {
         let update = table.on_conflict.iter().flat_map(|conflict| &conflict.update);

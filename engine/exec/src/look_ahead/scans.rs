@@ -1,4 +1,4 @@
-//! Finds the index searches that a subtree will start with.
+//! Finds the index searches that a plan subtree will start with, so that their pages can be prefetched.
 
 use super::has_no_subquery;
 use crate::exec::Exec;

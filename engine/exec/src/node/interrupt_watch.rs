@@ -8,7 +8,7 @@ use redoubt_txn::Interrupts;
 /// additional checks, depending on their size.
 const ROWS_PER_CHECK: u32 = 64;
 
-/// Determines in a few instructions whether a node must make the full interrupt check.
+/// A fast test, of a few instructions, for whether a node must make the full interrupt check.
 pub(super) struct InterruptWatch {
     /// The value of [`Interrupts::global_raise_count`] at the last check. It is compared with the current value before
     /// every row, because a single row can take a long time.

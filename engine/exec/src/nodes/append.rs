@@ -61,8 +61,8 @@ impl AppendChildren {
         Ok(())
     }
 
-    /// Resets the children for another run; see [`Node::reset`]. Returns false if there are many children, since they
-    /// would retain too much memory.
+    /// Resets the children for another run; see [`Node::reset`]. Refuses and returns false if there are many children,
+    /// since keeping them would retain too much memory.
     pub(super) fn reset(&mut self, plan: &Plan) -> bool {
         const MAX_REUSED_CHILDREN: usize = 8;
         if self.states.len() > MAX_REUSED_CHILDREN {

@@ -205,7 +205,8 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
     Ok(bitmap)
 }
 
-/// Searches once, or once per element of the first array condition. Returns the sum of the searches' row counts.
+/// Runs `search` once or, if there is an `op ANY (array)` condition, once per element of the first such condition's
+/// array. Returns the sum of the searches' row counts.
 fn search_per_array_element<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,

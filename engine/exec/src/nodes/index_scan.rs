@@ -37,10 +37,11 @@ use redoubt_txn::Isolation;
 /// The initial limit on the number of rows fetched from one heap page at once, which is small since only one row may be
 /// needed. Each time that the limit is reached, it is multiplied by this same number.
 const PAGE_FETCH_GROWTH_FACTOR: usize = 6;
-/// The number of index entries copied beyond those that a LIMIT is expected to need, to allow for dead rows and poor
-/// estimates.
+/// The number of index entries that a scan copies from a leaf beyond those that a LIMIT is expected to need, to allow
+/// for dead rows and poor estimates.
 const EXTRA_ENTRIES_FOR_LIMIT: usize = 12;
-/// The maximum buffer size, for copied entries and for ranges, that a scan retains between runs.
+/// The maximum size of the buffers for copied index entries and key ranges that a scan keeps allocated between
+/// executions.
 pub(super) const MAX_RETAINED_BYTES: usize = 2048;
 
 pub(crate) struct IndexScanState {
@@ -48,7 +49,7 @@ pub(crate) struct IndexScanState {
     counters: NodeScanCounters,
     table: Option<TableReader>,
     scan: Option<BTreeScan>,
-    /// Whether the scan is positioned in one of the ranges.
+    /// Whether the scan is positioned in one of its key ranges.
     is_in_range: bool,
     /// The GiST search, which is used instead of `scan` for a GiST index.
     gist_scan: Option<Box<gist::GistScanState>>,
@@ -57,7 +58,7 @@ pub(crate) struct IndexScanState {
     read_ahead: ReadAhead,
     skip_filter: Vec<ColumnFilter>,
     recheck: RecheckMode,
-    /// The columns decoded from each row before the filter, which depend on `recheck`.
+    /// The columns decoded from each row before the filter. Which ones are needed depends on `recheck`.
     columns: Vec<(i16, Slot)>,
     is_started: bool,
     /// The heap rows that have already been fetched for index entries, up to and including the scan's current entry.

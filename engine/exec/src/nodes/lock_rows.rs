@@ -17,7 +17,7 @@ pub(crate) struct LockRowsState {
     child: PlanState,
     /// The child's original row, saved while a newer version is in the slots.
     original_row: Option<Vec<Datum>>,
-    /// For each lock, the open table of the last row that it locked.
+    /// For each of the node's row locks, the table of the last row that it locked, kept open.
     tables: Vec<Option<(Oid, OpenTable)>>,
 }
 

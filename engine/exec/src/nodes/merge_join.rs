@@ -35,7 +35,7 @@ pub(crate) struct MergeJoinState {
     inner_group: TupleStore,
     group_keys: Vec<Datum>,
     group_matched: Vec<bool>,
-    /// The position in the group, while matching the outer row or returning unmatched rows.
+    /// The position in the current group of inner rows, while matching the outer row or returning unmatched rows.
     group_position: usize,
 }
 
@@ -48,7 +48,7 @@ struct InnerRow {
 enum Phase {
     /// Fetch an outer row.
     NextOuter,
-    /// Match the outer row against the group, which has the same keys.
+    /// Match the outer row against the current group of inner rows, which have the same keys.
     MatchGroup,
     /// Return the unmatched rows of the current group of inner rows, and then advance the inner side.
     FlushGroup,
@@ -122,7 +122,8 @@ impl MergeJoinState {
         Ok(true)
     }
 
-    /// Loads the group's next row that matches the outer row. Returns false if there is none.
+    /// Loads the next row of the current group of equal-keyed inner rows that matches the outer row. Returns false if
+    /// there is none.
     fn next_in_group(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = merge_join_plan(x, self.id);
         while self.group_position < self.inner_group.len() {

@@ -33,7 +33,8 @@ use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 
 pub use bulk_insert::{BulkInsert, RowSource};
 
-/// The maximum buffer size that an idle execution retains.
+/// The maximum capacity of the tuple, index key and index payload buffers that a ModifyTable node may keep between
+/// executions.
 const MAX_RETAINED_BUFFER_BYTES: usize = 1024;
 
 pub(crate) struct ModifyTableState {
@@ -42,8 +43,8 @@ pub(crate) struct ModifyTableState {
     target: Option<Box<TargetTable>>,
     /// The tables of an inheritance tree, each opened when its first row is reached.
     inheritance_tables: Vec<Option<Box<TargetTable>>>,
-    /// The positions, among the tables of an inheritance tree, of the foreign tables in which the statement has reached
-    /// a row.
+    /// The foreign tables in which the statement has encountered a row so far, by their positions among the tables of
+    /// the inheritance tree.
     reached_foreign_tables: std::collections::BTreeSet<usize>,
     has_begun: bool,
     is_done: bool,
@@ -65,12 +66,12 @@ pub(crate) struct TargetTable {
     table: TableReader,
     /// The open indexes, parallel to `ModifyTable::indexes`.
     indexes: Vec<OpenIndex>,
-    /// For each index, the leaf at which the last insertion started, which the next insertion may try first.
+    /// For each index, the leaf page at which the last insertion started. The next insertion may try that page first.
     leaf_hints: Vec<LeafHint>,
     /// The attribute number and old-row slot of every column.
     old_columns: Vec<(i16, Slot)>,
-    /// Whether the values of a changed row cannot affect any result, trigger or index conflict; see
-    /// [`update_delete::is_blind_write`].
+    /// Whether the statement is a blind write: the values of a changed row cannot affect any result, trigger or index
+    /// conflict; see [`update_delete::is_blind_write`].
     is_blind_write: bool,
     /// The buffer in which new tuples are formed.
     tuple_buf: Vec<u8>,
@@ -118,8 +119,8 @@ impl TargetTable {
         x.ctx.storage.txn.declare_write_target(heap.table_id(), storage.chain([heap.rel_node()]));
     }
 
-    /// Ends a run, and returns whether the open table can be reused for the next. A table with a vector index cannot,
-    /// because the open index retains this run's settings and graph nodes.
+    /// Ends a run of the statement, and returns whether the open table can be reused for the next run. A table with a
+    /// vector index cannot, because the open index retains this run's settings and graph nodes.
     fn reset(&mut self) -> bool {
         self.old_tuple_buf.reset();
         self.locked_tuple_buf.reset();
@@ -210,7 +211,8 @@ fn finish_row<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
     finish_action(x, node, node.operation)
 }
 
-/// Like `finish_row`, for one of several actions that a statement can perform.
+/// Like `finish_row`, for a statement that can perform several kinds of change. `action` is the kind that was applied
+/// to this row.
 fn finish_action<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
     x.rows_processed += u64::from(node.sets_command_tag);
     if action != CommandType::Delete {
@@ -293,7 +295,7 @@ impl Node for ModifyTableState {
 }
 
 impl ModifyTableState {
-    /// Changes rows until one has to be returned. Returns false at the end.
+    /// Changes rows until one has to be output by RETURNING. Returns false at the end.
     fn next_changed_row<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         if node.operation == CommandType::Merge {
             return self.next_merged_row(x, node);

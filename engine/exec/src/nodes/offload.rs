@@ -9,7 +9,8 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 pub(crate) struct OffloadState {
     id: NodeId,
     rows: Option<OffloadSource>,
-    /// Whether falling back is no longer possible, because a row has been returned or a row executor node has failed.
+    /// Whether falling back to the row executor is no longer possible, because a row has been returned or one of the
+    /// row executor's own nodes has failed.
     cannot_fall_back: bool,
     is_done: bool,
 }
@@ -18,7 +19,7 @@ pub(crate) struct OffloadState {
 enum OffloadSource {
     /// The executor that the subtree was offloaded to is producing the rows.
     Offloaded(Box<dyn OffloadedRows>),
-    /// The row executor's own nodes, after the other executor has failed.
+    /// The row executor's own nodes produce the rows, after the executor that the subtree was offloaded to has failed.
     Fallback(PlanState),
 }
 
@@ -32,7 +33,7 @@ impl OffloadState {
         child
     }
 
-    /// Starts the other executor and fetches the first row.
+    /// Starts the executor that the subtree is offloaded to, and fetches the first row.
     fn start(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let (Some(executor), Some(plan)) = (x.ctx.storage.offload, x.shared_plan) else {
             return Err(PgError::internal("a plan has a part for an executor that is not there"));
@@ -56,7 +57,8 @@ impl OffloadState {
         found
     }
 
-    /// Fetches the next row, falling back to the row executor if necessary. Returns false at the end.
+    /// Fetches the next row of the offloaded subtree. After an error, falls back to the row executor if that is
+    /// allowed. Returns false at the end.
     fn fetch_next_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let child = self.child(x);
         let found = match &mut self.rows {

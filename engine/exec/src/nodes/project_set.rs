@@ -10,7 +10,7 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 pub(crate) struct ProjectSetState {
     id: NodeId,
     child: PlanState,
-    /// The remaining rows of each call for the current input row. `None` once exhausted.
+    /// The remaining rows of each set-returning call for the current input row. `None` once a call has no more.
     remaining_rows: Vec<Option<Rows>>,
     has_input_row: bool,
 }

@@ -14,7 +14,7 @@ use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The number of rows that a scan decodes before it starts prefiltering, which tests conditions on the stored bytes of
-/// rows without decoding them. It continues to prefilter as long as that rejects more rows than it passes.
+/// rows without decoding them. The scan keeps prefiltering as long as the prefilter rejects more rows than it passes.
 const PREFILTER_START_ROWS: u64 = 256;
 /// The number of rows that a scan decodes before it tries prefiltering again. Prefiltering tests conditions on a row's
 /// stored bytes without decoding it, and is turned off when it rejects too few rows.
@@ -30,8 +30,8 @@ pub(crate) struct SeqScanState {
     sample_seed: Option<u32>,
     rows_sample: Option<Box<SystemRowsSample>>,
     pushdown: Option<Pushdown>,
-    /// The conditions that are tested on the stored bytes of rows before decoding, and how many more rows may pass them
-    /// before the scan stops testing. Each rejected row raises that number by one.
+    /// The conditions that are tested on the stored bytes of rows before decoding, and an allowance of rows that may
+    /// still pass them before the scan stops testing. Each rejected row raises the allowance by one.
     prefilter: Option<(Pushdown, u64)>,
     decoded_rows: u64,
 }

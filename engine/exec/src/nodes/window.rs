@@ -43,7 +43,8 @@ pub(crate) struct Partition {
     group_starts: Vec<usize>,
     /// The index of the next row to return.
     next_row: usize,
-    /// The previous row's frame. RANGE frames only move forward from it.
+    /// The previous row's frame, as its start and exclusive end. The frame of a RANGE window only moves forward from
+    /// there.
     previous_frame: (usize, usize),
     aggregates: Vec<Option<RunningAggregate>>,
     /// The memory reserved for the aggregates' states and the peer group numbers.

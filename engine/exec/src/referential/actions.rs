@@ -183,7 +183,8 @@ impl EventProcessor<'_> {
         Ok(found)
     }
 
-    /// Runs a plan and returns whether it produces a row. Its events are added to the queue.
+    /// Runs a plan and returns whether it produces a row. The events that its changes cause are added to this
+    /// processor's queue.
     fn run_plan(
         &mut self,
         ctx: &ExecContext<'_>,
@@ -254,7 +255,8 @@ fn assignments_sql(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> S
     parts.join(", ")
 }
 
-/// Returns the types of the referenced columns, which are also the parameter types.
+/// Returns the types of the referenced columns, which are also the parameter types of the foreign key's generated
+/// statements.
 pub(super) fn referenced_types(key: &ForeignKey) -> Vec<Oid> {
     column_types(&key.referenced_definition.desc, &key.referenced_columns)
 }

@@ -25,7 +25,8 @@ pub struct DeferredEvents {
     savepoint_states: Vec<(usize, QueuePosition, DeferredState)>,
 }
 
-/// The state that a rollback to a savepoint restores, in addition to the end of the queue.
+/// The state of the deferred events that a rollback to a savepoint restores. The rollback also truncates the event
+/// queue.
 #[derive(Clone, Default)]
 struct DeferredState {
     /// The triggers and indexes that have unprocessed events.
@@ -36,8 +37,8 @@ struct DeferredState {
 #[derive(Clone)]
 struct PendingEvents {
     constraint: DeferrableConstraint,
-    /// The table's constraints and triggers. All events of this trigger or index share this one copy, so that they do
-    /// not keep the plans of other statements alive.
+    /// The table's constraints and triggers. All events of this trigger or index share this one copy. If each event
+    /// kept its own, it would keep the plan of the statement that queued it alive.
     write_info: Arc<TableWriteInfo>,
     /// The range of the queue that contains the events.
     queue_range: Range<QueuePosition>,
@@ -72,7 +73,8 @@ impl DeferredEvents {
         self.state.pending_by_source.is_empty()
     }
 
-    /// Whether this is still in its initial state, so that nothing needs to be done at the end of the transaction.
+    /// Whether the deferred events are still in their initial state, so that nothing needs to be done at the end of the
+    /// transaction.
     #[inline]
     pub fn is_unused(&self) -> bool {
         let DeferredEvents {
@@ -96,7 +98,8 @@ impl DeferredEvents {
         self.state.pending_by_source.values().any(|waiting| waiting.write_info.relid == table)
     }
 
-    /// Forbids or allows deferring events. Returns the previous setting.
+    /// Forbids deferring events while a security-restricted operation runs, or allows it again. Returns the previous
+    /// setting.
     pub fn set_restricted(&mut self, is_restricted: bool) -> bool {
         std::mem::replace(&mut self.is_restricted, is_restricted)
     }
@@ -115,7 +118,7 @@ impl DeferredEvents {
         }
     }
 
-    /// Queues an event if its constraint is currently deferred, and otherwise returns it.
+    /// Queues an event if its constraint is currently deferred. Otherwise returns the event to the caller.
     pub(super) fn queue_if_deferred(
         &mut self,
         work: &WorkLimits,

@@ -25,15 +25,15 @@ pub(crate) struct EventQueue {
     pub(super) read_ahead_windows: Option<Box<super::read_ahead::ReadAheadWindows>>,
 }
 
-/// The events that were added after memory was exhausted.
+/// The events that were added after the queue's memory was exhausted, and are stored in a file.
 struct SpilledEvents {
     file: BlockFile,
     stream: RecordStream,
     /// The last reader's cursor and its byte offset.
     cursor: (StreamCursor, u64),
     format: RowFormat,
-    /// The distinct combinations of trigger or index, user, and table information that the events have. Records in the
-    /// file refer to them by index.
+    /// The distinct combinations of source (trigger or index), user and `TableWriteInfo` among the queued events.
+    /// Records in the file refer to them by index.
     event_contexts: Vec<((EventSource, Oid), Arc<TableWriteInfo>)>,
     /// The byte ranges that were rolled back, as a map from start to end.
     rolled_back_ranges: BTreeMap<u64, u64>,
@@ -42,8 +42,8 @@ struct SpilledEvents {
     scratch: Vec<u8>,
 }
 
-/// The size of the header of an event's record in the file: an index into `event_contexts`, the row's two TIDs, and the
-/// numbers of old and new values.
+/// The size of the header of an event's record in the file. The header holds an index into `event_contexts`, the row's
+/// two TIDs, and the numbers of old and new values.
 const HEADER_BYTES: usize = 20;
 /// The size of the length prefix that a stream puts before each record.
 const LENGTH_PREFIX_BYTES: u64 = 4;
@@ -137,8 +137,8 @@ impl EventQueue {
 }
 
 impl SpilledEvents {
-    /// Fails if an earlier write failed. That leaves the stream unusable, although the transaction may continue from a
-    /// savepoint.
+    /// Fails if an earlier write to the file failed. Such a failure leaves the stream unusable, although the
+    /// transaction may continue from a savepoint.
     fn check_intact(&self) -> PgResult<()> {
         if self.end_offset == self.stream.bytes() {
             return Ok(());

@@ -14,7 +14,7 @@ use redoubt_txn::LockMode;
 /// examined per check.
 const MAX_EVENTS_SCANNED_PER_PREFETCH: usize = 16;
 
-/// For each trigger, its read-ahead window and the queue position at which that ends.
+/// For each trigger, its read-ahead window and the event queue position at which the window ends.
 pub(super) type ReadAheadWindows = rustc_hash::FxHashMap<EventSource, (ReadAhead, QueuePosition)>;
 
 impl EventQueue {

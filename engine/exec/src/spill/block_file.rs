@@ -25,7 +25,7 @@ impl BlockFile {
         Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, block_count: 0, free_blocks: Vec::new() })
     }
 
-    /// Creates a file for results that are stored for a later reader.
+    /// Creates a temporary file for stored results, such as a cursor's rows, which are read later.
     pub(super) fn for_results(work: &WorkLimits) -> PgResult<BlockFile> {
         let mut made = BlockFile::new(work)?;
         work.result_file_bytes.into_iter().for_each(|limit| made.file.use_result_limit(limit));

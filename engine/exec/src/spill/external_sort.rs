@@ -60,7 +60,8 @@ struct RunMerge<T> {
     cursors: Vec<StreamCursor>,
     /// A min-heap of the first remaining item of each run.
     heads: Vec<RunHead<T>>,
-    /// Whether the top item has been returned, and must be replaced by its successor first.
+    /// Whether the smallest item of the merge has already been returned, so that it must be replaced by the next item
+    /// of its run before the next read.
     needs_advance: bool,
 }
 
@@ -249,7 +250,7 @@ impl<T: Sortable> RunMerge<T> {
         Ok(merge)
     }
 
-    /// Replaces the top item with the next item of its run.
+    /// Replaces the item at the top of the merge heap with the next item of the same sorted run.
     #[inline(never)]
     fn advance_top_run(
         &mut self,
@@ -270,14 +271,15 @@ impl<T: Sortable> RunMerge<T> {
     }
 }
 
-/// Orders run heads by their items. Among equal items, the earlier run comes first.
+/// Orders the first remaining items of the runs being merged. Among equal items, the one from the earlier run comes
+/// first.
 fn head_comparator<T>(
     compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
 ) -> impl FnMut(&RunHead<T>, &RunHead<T>) -> PgResult<Ordering> {
     move |a, b| Ok(compare(&a.item, &b.item)?.then(a.run.cmp(&b.run)))
 }
 
-/// The first N items of a sort, kept in a heap with the last of them on top. All other items are discarded.
+/// The N items that sort first, kept in a heap whose top is the one that sorts last. All other items are discarded.
 pub(crate) struct TopNHeap<T> {
     heap: Vec<T>,
 }
@@ -302,12 +304,12 @@ impl<T: Sortable> TopNHeap<T> {
         Ok(top)
     }
 
-    /// Returns the last of the N items. A new item is kept only if it sorts before this one.
+    /// Returns the one of the N items that sorts last. A new item is kept only if it sorts before this one.
     pub(crate) fn last(&self) -> &T {
         &self.heap[0]
     }
 
-    /// Replaces the last item with `item`, if that sorts before it.
+    /// Replaces the heap's item that sorts last with `item`, if `item` sorts before it.
     pub(crate) fn push(
         &mut self,
         sort: &mut ExternalSort<T>,
@@ -324,7 +326,7 @@ impl<T: Sortable> TopNHeap<T> {
         binary_heap::sift_down(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))
     }
 
-    /// Moves the items into `sort` in order, which finishes that sort.
+    /// Moves the heap's items into `sort` in sorted order, after which `sort` is finished and can be read.
     pub(crate) fn finish(
         mut self,
         sort: &mut ExternalSort<T>,

@@ -9,11 +9,11 @@ use redoubt_functions::Datum;
 use redoubt_functions::key::SortKeyPrefix;
 use redoubt_plan::Slot;
 
-/// A row being sorted. All rows of one sort have the same width.
+/// A row being sorted. All rows of one sort have the same number of columns.
 #[derive(Clone)]
 pub(crate) struct SortedRow {
     /// The prefix of the normalised sort key, which speeds up comparisons. It is not written to files. That is safe
-    /// because rows read from files are compared only with each other.
+    /// because a row read from a file is compared only with other such rows, which lack the prefix too.
     pub prefix: SortKeyPrefix,
     pub values: Box<[Datum]>,
 }
@@ -59,7 +59,8 @@ impl Sortable for SortedRow {
         Ok(SortedRow { prefix: SortKeyPrefix::UNKNOWN, values: row.into() })
     }
 
-    /// Returns the size of the values. The allocator adds no header, and its rounding is not counted.
+    /// Returns the size of the values in bytes. Allocator overhead is ignored: the allocator adds no header, and its
+    /// rounding of sizes is not counted.
     #[inline]
     fn memory_bytes(&self) -> usize {
         row_bytes(&self.values)

@@ -14,7 +14,8 @@ const MAX_RESULT_FILES: usize = 8;
 #[derive(Debug)]
 pub(super) struct StoreFile {
     blocks: Mutex<BlockFile>,
-    /// The size limits that the file was created under. It is shared only with stores that have the same limits.
+    /// The size limits that the file was created under. The file is shared only with tuple stores that have the same
+    /// limits.
     size_limits: [Option<u64>; 2],
 }
 

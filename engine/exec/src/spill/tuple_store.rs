@@ -24,7 +24,8 @@ const MAX_CACHED_RUNS: usize = 4;
 /// of a single large row.
 const LARGE_RUN_BYTES: usize = 1 << 20;
 
-/// A store of rows of equal width. A default store takes its width and memory limit from the first insertion.
+/// A store of rows that all have the same number of columns. A store made by `Default` takes that number and its memory
+/// limit from the first insertion.
 #[derive(Debug, Default)]
 pub struct TupleStore {
     width: usize,
@@ -34,12 +35,13 @@ pub struct TupleStore {
     first_row_in_memory: usize,
     reservation: Option<Reservation>,
     limit_bytes: usize,
-    /// Whether the store contains a result for a later reader, rather than a plan node's working rows.
+    /// Whether the store holds a result that is read later, such as a cursor's rows, rather than a plan node's working
+    /// rows.
     is_result: bool,
     spilled: Option<Box<SpilledRuns>>,
 }
 
-/// A tuple store that is filled from outside the executor, together with its limits.
+/// A tuple store that is filled from outside the executor, together with its limits on memory and temporary files.
 #[derive(Debug)]
 pub struct StoreWriter {
     work_limits: WorkLimits,
@@ -69,7 +71,7 @@ struct SpilledRuns {
     file: Arc<StoreFile>,
     stream: RecordStream,
     format: RowFormat,
-    /// For each run, its first row number and its offset in the stream.
+    /// For each run (a group of rows that were spilled together), its first row number and its offset in the stream.
     runs: Vec<(usize, u64)>,
     cached: Vec<CachedRun>,
     lru_clock: u64,
@@ -122,7 +124,7 @@ impl TupleStore {
     ///
     /// # Errors
     /// `53200`, `53400`, `53100`, and other file system errors. The store then still has its previous rows, because a
-    /// routine may catch the error and continue. Its file does not shrink.
+    /// PL/pgSQL routine may catch the error and continue. The store's file does not shrink.
     pub fn push_row(&mut self, work: &WorkLimits, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
         let before = self.values.len();
         self.values.extend(row);

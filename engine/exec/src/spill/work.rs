@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The amount by which a reservation may change before it is reported to the session's account.
+/// The number of bytes by which a reservation may change before its new size is reported to the session's memory
+/// account.
 const REPORT_STEP_BYTES: usize = 64 << 10;
 
 /// A session's working space: its memory account and its temporary files.
@@ -21,7 +22,8 @@ pub struct WorkSpace {
 }
 
 impl WorkSpace {
-    /// Creates an empty space. Temporary files are created in `directory`, with `owner_id` in their names.
+    /// Creates an empty working space for a session. Temporary files are created in `directory`, with `owner_id` in
+    /// their names.
     pub fn new(directory: PathBuf, owner_id: i32) -> WorkSpace {
         let files = SessionTempFiles { directory, owner_id, ..SessionTempFiles::default() };
         WorkSpace { account: Arc::default(), files: Arc::new(files) }
@@ -71,7 +73,8 @@ pub struct WorkLimits {
     pub sort_bytes: usize,
     /// The memory limit for a hash table: `work_mem` times `hash_mem_multiplier`.
     pub hash_bytes: usize,
-    /// The memory limit for the hash table of a subquery or recursive UNION. Beyond it, each lookup reads a file.
+    /// The memory limit for the hash table of a subquery or recursive UNION. Beyond the limit the table spills, and
+    /// each lookup reads a file.
     pub row_set_bytes: u64,
     /// The total memory limit for the session's statements.
     pub statement_bytes: u64,
@@ -143,14 +146,14 @@ impl WorkLimits {
 #[derive(Debug, Default)]
 pub struct WorkMemoryAccount {
     used_bytes: AtomicI64,
-    /// The part of the used memory that belongs to tuple stores. They can spill, so it does not count against the
-    /// limit.
+    /// The part of the used memory that belongs to tuple stores. It does not count against the memory limit, because
+    /// they can spill.
     spillable_bytes: AtomicI64,
     peak_bytes: AtomicI64,
 }
 
 impl WorkMemoryAccount {
-    /// Returns the memory in use, apart from up to 64 KiB per reservation that has not been reported yet.
+    /// Returns the bytes of memory in use. Each reservation may use up to 64 KiB more that it has not reported yet.
     pub fn used_bytes(&self) -> i64 {
         self.used_bytes.load(Ordering::Relaxed)
     }
@@ -207,7 +210,8 @@ impl Reservation {
         self.update_account().map(|held| held > self.limit_bytes / 2)
     }
 
-    /// Releases `bytes`. The account is updated at the next report.
+    /// Releases `bytes` of this reservation. The shared memory account is updated only when the reservation next
+    /// reports its size.
     pub(crate) fn release(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
@@ -234,7 +238,8 @@ impl Reservation {
         (self.bytes, self.reported_bytes) = (0, 0);
     }
 
-    /// Reports the reservation's size to the account, and returns the session's total.
+    /// Reports the reservation's size to the session's memory account, and returns the total bytes that the session has
+    /// reserved.
     #[cold]
     fn update_account(&mut self) -> PgResult<u64> {
         let change = self.bytes as i64 - self.reported_bytes as i64;
@@ -334,7 +339,8 @@ impl TempFile {
         self.file.read(block, bytes).map_err(|error| file_error(&error, "read from"))
     }
 
-    /// Makes an empty file count against the separate limit for result files.
+    /// Makes a still empty file count against the separate size limit for the files of stored results, instead of
+    /// `temp_file_limit`.
     pub(super) fn use_result_limit(&mut self, limit: u64) {
         assert_eq!(self.bytes, 0);
         (self.limit_bytes, self.uses_result_limit) = (Some(limit), true);

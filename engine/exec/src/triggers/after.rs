@@ -20,9 +20,9 @@ impl EventProcessor<'_> {
         named.flat_map(|touched| &mut touched.events).find(|done| done.event == event && !done.is_closed)
     }
 
-    /// Returns the transition tables for a row trigger, and closes them so that further changes go to new ones. The
-    /// right tables are the oldest remaining ones for this table and event, since earlier ones were dropped when their
-    /// statement triggers fired.
+    /// Returns the transition tables for a row trigger, and closes them so that further changes go to new ones. It
+    /// picks the oldest remaining transition tables for this table and event, since any earlier ones were dropped when
+    /// their statement triggers fired.
     fn close_transition_tables(&mut self, table: Oid, event: TriggerEvent) -> Option<&TransitionTables> {
         let is_it = |part: &TableTriggerState| {
             part.is_named_in_statement

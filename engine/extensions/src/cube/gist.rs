@@ -74,8 +74,8 @@ impl GistClass for CubeGistClass {
         encode_key(a.0.min(b.0), a.1.union(&b.1), key);
     }
 
-    /// Computes the penalty from side lengths rather than volume, because a volume is 0 if one dimension is flat and
-    /// overflows if there are many dimensions.
+    /// Computes the GiST insertion penalty from side lengths rather than volume, because a volume is 0 if one dimension
+    /// is flat and overflows if there are many dimensions.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
         let (key, added) = (decode_key(key).1, decode_key(added).1);
         key.zip_sides(&added).fold((0.0, 0.0), |(growth, size), (key, added)| {

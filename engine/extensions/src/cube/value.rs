@@ -20,7 +20,7 @@ const SORTABLE_ZERO: u64 = 1 << 63;
 /// The flag in the binary format's header that marks a point.
 const POINT_FLAG: u32 = 1 << 31;
 
-/// The coordinates of two opposite corners in one dimension, in either order.
+/// A cube's extent in one dimension: the coordinates of its two opposite corners, in either order.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Side(pub f64, pub f64);
 
@@ -54,8 +54,8 @@ pub(super) fn greater(a: f64, b: f64) -> f64 {
     if a > b { a } else { b }
 }
 
-/// Comparisons of the ranges that cubes cover in one dimension. As in PostgreSQL, NaN contains, overlaps and touches
-/// everything.
+/// Comparisons of the ranges that cubes cover in one dimension. As in PostgreSQL, a range with a NaN bound contains,
+/// overlaps and touches every other range.
 impl Side {
     pub(super) fn low(self) -> f64 {
         lesser(self.0, self.1)

@@ -3,7 +3,7 @@
 
 const CODE_LENGTH: usize = 4;
 const VOWELS: &str = "A|E|I|O|U|Y";
-/// Spaces appended to the word, because rules may look past its end.
+/// Spaces appended to the word, because the encoding rules may look past its end.
 const PADDING: &[u8] = b"     ";
 
 /// The primary sound, the alternate sound, and the number of input letters that they consume.
@@ -26,8 +26,7 @@ pub(super) fn double_metaphone_codes(text: &str) -> (String, String) {
     (primary, alternate)
 }
 
-/// The position of a letter in the word being encoded. The patterns that its methods take are alternative spellings
-/// separated by `|`.
+/// A position in the word being encoded. Its methods take patterns that list alternative spellings, separated by `|`.
 struct WordCursor<'a> {
     word: &'a [u8],
     at: usize,

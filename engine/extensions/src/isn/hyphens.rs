@@ -1,11 +1,13 @@
-//! Hyphenation of standard numbers. The hyphen positions depend on the range from which an agency assigned the number.
+//! Hyphenation of standard numbers such as ISBNs. The hyphen positions depend on the range from which an agency
+//! assigned the number.
 
 use std::sync::LazyLock;
 
 /// A range of prefixes: the first and last prefix without hyphens, and the first prefix with hyphens.
 type PrefixRange = (String, String, &'static str);
 
-/// The publisher ranges, and the ranges of the first three digits. Both lists are sorted in ascending order.
+/// Two lists of prefix ranges: those that identify publishers, and those of just the first three digits. Both lists are
+/// sorted in ascending order.
 static PREFIX_RANGES: LazyLock<(Vec<PrefixRange>, Vec<PrefixRange>)> = LazyLock::new(|| {
     let lines = include_str!("ranges.tsv").lines().filter_map(|line| line.split_once('\t'));
     let ranges = lines.map(|(first, last)| (first.replace('-', ""), last.replace('-', ""), first));

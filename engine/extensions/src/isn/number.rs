@@ -130,8 +130,8 @@ impl Number {
         }
     }
 
-    /// Computes the check value, which brings a weighted sum of the digits shown in `form` to a multiple of 10 or 11.
-    /// Digit positions count from the right.
+    /// Computes the check digit's value: the number that brings a weighted sum of the digits shown in the format `form`
+    /// to a multiple of 10 or 11. Digit positions count from the right.
     fn check_value(self, form: Kind) -> i64 {
         let digits = |places: std::ops::Range<u32>| {
             places.map(move |place| self.leading_digits / 10_i64.pow(place) % 10)

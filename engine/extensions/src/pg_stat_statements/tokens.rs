@@ -12,7 +12,7 @@ const SET_OPERATIONS: [&str; 3] = ["union", "intersect", "except"];
 /// listed separately, have the same effect.
 const CLAUSE_KEYWORDS: [&str; 12] =
     ["from", "where", "group", "having", "window", "order", "limit", "offset", "fetch", "for", "on", "into"];
-/// The type names after which numbers in parentheses are a length or a precision, not constants.
+/// The type names after which numbers in parentheses are a length or a precision, rather than constants to normalize.
 const TYPES_WITH_MODIFIERS: [&str; 22] = [
     "bit",
     "bpchar",
@@ -40,7 +40,7 @@ const TYPES_WITH_MODIFIERS: [&str; 22] = [
 /// Words that can continue a type name.
 const TYPE_NAME_CONTINUATIONS: [&str; 9] =
     ["precision", "varying", "character", "char", "with", "without", "time", "zone", "array"];
-/// Keywords after which a minus is a sign rather than a subtraction.
+/// Keywords after which `-` is a number's sign rather than a subtraction.
 const KEYWORDS_BEFORE_OPERAND: [&str; 22] = [
     "select",
     "distinct",
@@ -68,19 +68,19 @@ const KEYWORDS_BEFORE_OPERAND: [&str; 22] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TokenRole {
-    /// The token is displayed and is part of the fingerprint.
+    /// The token appears in the normalized statement text and is part of the fingerprint.
     Plain,
-    /// The token may look like a constant, but it is part of a type or is a column position. It is therefore displayed
-    /// and is part of the fingerprint.
+    /// The token may look like a constant, but it is part of a type or is a column position. It is therefore kept in
+    /// the normalized text and is part of the fingerprint.
     RetainedLiteral,
-    /// The token is displayed but is not part of the fingerprint.
+    /// The token appears in the normalized statement text but is not part of the fingerprint.
     IgnoredInFingerprint,
     /// A parameter reference, `$n`.
     Parameter,
     Constant,
     /// The first token of a list of constants. The length of the list does not affect the fingerprint.
     ConstantList,
-    /// A token after the first one of a constant or a list.
+    /// A token that continues a constant or a list of constants, after its first token.
     Continuation,
 }
 
@@ -160,8 +160,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Marks the constants of a utility statement, most of which stay in the text. Unlike in PostgreSQL, passwords are
-    /// replaced.
+    /// Marks the constants of a utility statement that are to be replaced by parameters; most are left in the text.
+    /// Unlike in PostgreSQL, passwords are replaced.
     pub(super) fn mark_utility(&mut self) {
         for at in 1..self.tokens.len() {
             if self.is_word(at - 1, "password") && self.is_constant(at) {
@@ -226,8 +226,8 @@ impl<'a> Tokens<'a> {
         self.text(at).eq_ignore_ascii_case(word)
     }
 
-    /// Returns a token's text, or an empty string if `at` is out of range, so that callers can look back with
-    /// `wrapping_sub`.
+    /// Returns a token's text, or an empty string if `at` is out of range. Callers can therefore look at the previous
+    /// token with `wrapping_sub`, without a bounds check.
     fn text(&self, at: usize) -> &'a str {
         self.tokens.get(at).map_or("", |token| token.text)
     }
@@ -259,7 +259,7 @@ impl<'a> Tokens<'a> {
         self.tokens.get_mut(range).into_iter().flatten().for_each(|token| token.role = role);
     }
 
-    /// Marks a range of tokens that are replaced by a single parameter.
+    /// Marks a range of tokens to be replaced by a single parameter in the normalized text.
     fn mark_as_one_parameter(&mut self, range: Range<usize>, role: TokenRole) {
         self.set_role(range.clone(), TokenRole::Continuation);
         self.set_role(range.start..range.start + 1, role);
@@ -282,7 +282,8 @@ impl<'a> Tokens<'a> {
             || (self.text(back(1)) == "(" && self.is_word(back(2), "extract") && self.is_word(at + 1, "from"))
     }
 
-    /// Whether the minus at `at` is the sign of a number. It is not if the number has a cast, which binds more tightly.
+    /// Whether the `-` at `at` is the sign of a number. It is not a sign if the number has a cast, because the cast
+    /// binds more tightly.
     fn is_sign(&self, at: usize) -> bool {
         let before = at.wrapping_sub(1);
         is_number(self.text(at + 1))

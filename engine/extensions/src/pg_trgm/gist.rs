@@ -13,8 +13,8 @@ use redoubt_functions::extension::CtypeRules;
 use redoubt_functions::{DISTANCE_STRATEGY, Datum, Env, GistClass, Penalty};
 use std::sync::LazyLock;
 
-/// The strategy number of `<->`, which compares whole texts. The other distances compare with part of a text and ignore
-/// the rest.
+/// The strategy number of `<->`, which compares whole texts. The other distance operators compare against only a part
+/// of the indexed text.
 const WHOLE_TEXT_DISTANCE_STRATEGY: i16 = DISTANCE_STRATEGY + 1;
 /// The size limit for the bit signature in an index key that also stores a trigram count. A key with a longer signature
 /// omits the count, because the signature alone may fill the index entry.
@@ -86,9 +86,9 @@ impl GistClass for CountedSignatureClass {
         true
     }
 
-    /// Returns a lower bound on the distance from the query to any text under an index key. It assumes that the text
-    /// shares every trigram that the key's signature allows, and has as few other trigrams as the key's trigram count
-    /// allows.
+    /// Returns a lower bound on the distance from the query to any text under an index key. It assumes the best case:
+    /// the text shares every trigram that the key's signature allows, and has as few other trigrams as the key's
+    /// trigram count allows.
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let ((signature, count), (terms, sought)) = (self.split_key(key), split_query(query));
         let missing_share = TRIGRAM_TERMS_CLASS.min_distance(signature, terms);

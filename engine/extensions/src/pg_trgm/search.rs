@@ -33,8 +33,8 @@ pub(super) const OPERATORS: &[(i16, &str, &str)] = &[
     (EQUAL_STRATEGY, "=", "text"),
 ];
 
-/// Returns the index terms of a text. Keys are built without a session, so they include the trigrams for both ASCII and
-/// Unicode locales.
+/// Returns the index terms of a text. Index keys are built without a session, so the locale is unknown and the terms
+/// include the trigrams for both ASCII and Unicode locales.
 fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
     let text = value.as_str()?;
     let mut all = trigrams(text, CtypeRules::Ascii)?;

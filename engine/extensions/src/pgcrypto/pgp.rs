@@ -23,7 +23,8 @@ const COMPRESSED_DATA_TAG: u8 = 8;
 const UNPROTECTED_DATA_TAG: u8 = 9;
 const LITERAL_DATA_TAG: u8 = 11;
 const PROTECTED_DATA_TAG: u8 = 18;
-/// The header of the modification detection code packet, which ends integrity-protected data with its SHA-1.
+/// The header of the modification detection code (MDC) packet. That packet ends integrity-protected data and contains
+/// the data's SHA-1.
 const MDC_HEADER: [u8; 2] = [0xd3, 20];
 const MAX_INFLATED_BYTES: usize = 1 << 30;
 /// The number of seconds from 1970-01-01 to 2000-01-01.
@@ -253,8 +254,8 @@ fn decrypt_packet(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<V
     }
 }
 
-/// Decrypts the message in the arguments. Returns the call's options, and the format byte and contents of the message's
-/// data.
+/// Decrypts the message in the arguments. Returns the call's options, the format byte of the message's data, and the
+/// data itself.
 fn decrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<(Options, u8, Vec<u8>)> {
     let (mut message, secret): (&[u8], &Datum) = (arg(args, 0)?, arg(args, 1)?);
     let options = parse_options(args.get(if matches!(secret, Datum::Text(_)) { 2 } else { 3 }))?;

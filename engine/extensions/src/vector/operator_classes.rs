@@ -42,8 +42,8 @@ static SPARSEVEC_FORMAT: VectorFormat = VectorFormat {
     coordinates: None,
 };
 
-/// The index format of bit strings. When an index treats a bit string as a vector, its bits become -1 and 1, so that
-/// the sign of a mean gives the majority bit.
+/// The vector index format of bit strings. When an index treats a bit string as a vector, its bits become -1 and 1, so
+/// that the sign of a component's mean over several vectors gives the majority bit.
 static BIT_FORMAT: VectorFormat = VectorFormat {
     encode: |value| Bits::from_datum(value).map(encode_bits),
     max_dimensions: 64000,
@@ -112,7 +112,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     }
 }
 
-/// Builds the four distance operator classes for a format that stores `N` bytes per component.
+/// Builds the four operator classes, one per distance metric, for a vector format that stores `N` bytes per component.
 const fn distance_classes<const N: usize>(format: &'static VectorFormat) -> [NamedOperatorClass; 4]
 where
     [[u8; N]]: VectorComponents,

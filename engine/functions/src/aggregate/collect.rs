@@ -280,8 +280,8 @@ impl InternalState for HypotheticalRank {
     }
 }
 
-/// Transition function of the hypothetical-set aggregates. The executor does the comparisons: the arguments are how the
-/// row compares with the hypothetical row, and whether it differs from the previous row.
+/// Transition function of the hypothetical-set aggregates. The executor compares the rows and passes the outcomes as
+/// arguments: how the input row compares with the hypothetical row, and whether it differs from the previous input row.
 fn hypothetical_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let [Datum::Int4(order), Datum::Bool(differs)] = *args else {
         return Err(PgError::unsupported(

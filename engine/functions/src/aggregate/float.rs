@@ -27,7 +27,7 @@ fn to_array(values: &[f64]) -> Datum {
     Datum::Array(ArrayValue::from_elems(types::FLOAT8, elems).into())
 }
 
-/// The state for one variable: count, sum, and sum of squared differences from the mean.
+/// The aggregate state for one variable: count, sum, and sum of squared differences from the mean.
 #[derive(Clone, Copy)]
 struct Moments([f64; 3]);
 
@@ -106,7 +106,8 @@ impl Moments {
     }
 }
 
-/// The correction term that is added to a sum of products of differences when two groups are merged.
+/// Returns the term to add to a sum of products of deviations from the mean (such as Sxy) when the states of two groups
+/// of rows are merged.
 fn merge_correction(n1: f64, n2: f64, x1: f64, x2: f64, y1: f64, y2: f64) -> f64 {
     let (dx, dy) = (x1 / n1 - x2 / n2, y1 / n1 - y2 / n2);
     n1 * n2 * dx * dy / (n1 + n2)
@@ -258,7 +259,8 @@ fn nullable(value: Option<f64>) -> Datum {
     value.map_or(Datum::Null, Datum::Float8)
 }
 
-/// Defines an aggregate's final function, and a second function for SQL calls that pass the state directly as an array.
+/// Defines two functions for each aggregate: its final function, and a variant that SQL can call directly, passing the
+/// state as an array.
 macro_rules! moment_finals {
     ($($symbol:literal $name:ident $called:ident = |$m:ident| $body:expr;)*) => {
         $(

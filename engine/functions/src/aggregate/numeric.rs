@@ -130,7 +130,8 @@ impl NumericSums {
         }
     }
 
-    /// Removes a value from the sums. Returns false if the result's scale could no longer be determined.
+    /// Removes a value from the sums. Returns false if that cannot be done because the result's scale would become
+    /// unknown: the value is the only one with the largest scale.
     fn remove(&mut self, value: &Numeric) -> bool {
         if self.count_if_non_finite(value.kind, -1) {
             return true;
@@ -308,7 +309,8 @@ fn int_avg(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum
     }
 }
 
-/// Selects variance or standard deviation (`root`), of a sample or of a population.
+/// Selects the statistic to compute: the variance or its square root, the standard deviation (`root`), of either a
+/// sample or a population.
 #[derive(Clone, Copy)]
 struct VarianceKind {
     sample: bool,

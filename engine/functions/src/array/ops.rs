@@ -431,7 +431,7 @@ fn assign_slice_of_empty(
     ArrayValue::with_dims(elem_type, &dims, values.to_vec())
 }
 
-/// Formats a function's argument types as a list for use in messages.
+/// Implements `oidvectortypes`, which formats a function's argument type OIDs as a comma-separated list of type names.
 fn oidvector_types(ctx: &CallContext<'_>, oids: &ArrayValue) -> PgResult<String> {
     let names = oids.elems.iter().map(|oid| ctx.env.type_name(oid.as_oid()?, -1));
     Ok(names.collect::<PgResult<Vec<_>>>()?.join(", "))

@@ -13,7 +13,8 @@ fn split_items(array: &ArrayValue) -> PgResult<Vec<&[Datum]>> {
     Ok(array.elems.chunks(array.elems.len() / first.len as usize).collect())
 }
 
-/// Builds an array from `items`, with the lower bounds of `like`.
+/// Builds an array whose first dimension consists of `items`. Its element type, lower bounds and other dimensions are
+/// those of the array `like`.
 fn array_from_items(items: &[&[Datum]], like: &ArrayValue) -> PgResult<ArrayValue> {
     let Some(first) = items.first() else { return Ok(ArrayValue::empty(like.elem_type)) };
     let (mut dims, mut elems) = (like.dims.clone(), Vec::new());

@@ -80,7 +80,7 @@ fn membership_test<'a>(
     /// When searching one array for the elements of another, it pays to sort the searched array and use binary search
     /// if both have at least this many elements.
     const MIN_ELEMENTS_TO_SORT: usize = 32;
-    /// Elements are sorted in runs of this length, because a longer sort would delay a query cancel.
+    /// Array elements are sorted in batches of this many, because sorting more at once would delay a query cancel.
     const SORT_RUN_ELEMENTS: usize = 100_000;
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;

@@ -11,9 +11,10 @@ use std::sync::{LazyLock, OnceLock};
 /// `docs/locales.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Version {
-    /// ICU's order. Up to storage format 6, all linguistic collations used it.
+    /// ICU's sort order. Up to storage format 6, every collation that sorts by language rules used it.
     Icu,
-    /// ICU's order, applied to `citext` and `jsonb` as well as to text. New databases with the ICU provider use it.
+    /// ICU's sort order, applied to `citext` and `jsonb` as well as to text. New databases with the ICU provider use
+    /// it.
     IcuAllTypes,
     /// The order of glibc before 2.28.
     Glibc226,
@@ -39,8 +40,8 @@ impl Version {
             .find(|version| version.name() == name)
     }
 
-    /// Parses the version of a `libc` collation on another server, which is either Redoubt or PostgreSQL with a version
-    /// such as `2.26-59.amzn2`.
+    /// Parses the version string of a `libc` collation on another server. That server may be Redoubt, or PostgreSQL,
+    /// which reports a glibc version such as `2.26-59.amzn2`.
     pub fn from_remote_version(name: &str) -> Option<Version> {
         let Some(minor) = name.strip_prefix("2.") else { return Version::from_libc_name(name) };
         let minor: u32 = minor.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
@@ -74,7 +75,8 @@ pub struct Collator {
     pub(super) rules: Rules,
     pub(super) locale: Box<str>,
     pub(super) version: Version,
-    /// Whether strings that are equal under the rules are then ordered by code point.
+    /// Whether the collator is deterministic: strings that the collation rules consider equal are then ordered by code
+    /// point.
     pub deterministic: bool,
     /// Whether the collator also applies to `citext` and to the strings in `jsonb`.
     pub orders_citext_and_jsonb: bool,

@@ -30,15 +30,16 @@ pub(super) enum Release {
 
 /// The byte that ends a sort key's first level, which holds the weights of the letters.
 const END_OF_LETTERS: u8 = 0x01;
-/// The most common weight in a sort key: that of an unaccented letter on the accent level, and of lower case on the
-/// case level.
+/// The default weight, which is the most frequent one in a sort key. On the accent level it means an unaccented letter,
+/// and on the case level it means lower case.
 const COMMON_WEIGHT: u8 = 0;
-/// The longest run of common weights that one byte can encode.
+/// The longest run of default ("common") weights that one sort key byte can encode.
 const MAX_RUN_LENGTH: u8 = 32;
 /// The base byte for run-length encoding in sort keys. A run of common weights that is followed by a lower weight, or
 /// by the end of the level, is written as this value plus its length. Lower weights start with a byte below this value.
 const LOW_RUN_BASE_BYTE: u8 = 0x60;
-/// The sort key byte that stands for [`MAX_RUN_LENGTH`] common weights, when more common weights follow.
+/// The sort key byte that stands for a run of [`MAX_RUN_LENGTH`] default ("common") weights, when the run continues
+/// after them.
 const RUN_CONTINUATION_BYTE: u8 = LOW_RUN_BASE_BYTE + MAX_RUN_LENGTH + 1;
 /// The base byte for run-length encoding in sort keys. A run of common weights that is followed by a higher weight is
 /// written as this value minus its length. Higher weights start with a byte above this value.
@@ -47,13 +48,14 @@ const FIRST_ACCENT_BYTE: u8 = 0xB0;
 /// The weight on a sort key's fourth level for a letter that its letter, accent and case weights do not identify
 /// uniquely.
 const VARIANT_LETTER_WEIGHT: u8 = 0xFE;
-/// The fourth-level placeholder for an element that has no weight at that level but still occupies a position.
+/// A placeholder on the fourth level of a sort key, for a collation element that has no weight at that level but still
+/// occupies a position.
 const PLACEHOLDER_WEIGHT: u8 = 0xFF;
 
 /// Writes one level of a sort key, run-length encoding the most common weight.
 struct LevelWriter<'a> {
     key: &'a mut Vec<u8>,
-    /// The number of common weights that have not been written yet.
+    /// The length of the current run of default ("common") weights, which has not been written to the sort key yet.
     pending_run_length: usize,
 }
 
@@ -90,7 +92,8 @@ impl LevelWriter<'_> {
         }
     }
 
-    /// Writes the pending run of common weights to end a level. The level must contain no weight below the common one.
+    /// Ends a level of the sort key by writing the pending run of default ("common") weights. The level must contain no
+    /// weight lower than the common weight.
     fn end(&mut self) {
         let run = self.take_run_length();
         self.key.push(LOW_RUN_BASE_BYTE + run);
@@ -215,7 +218,7 @@ fn write_accents(elements: &[&Element], level: &mut LevelWriter<'_>) {
     level.end();
 }
 
-/// Decodes the run-length encoding of a level in which each weight takes one byte.
+/// Decodes the run-length encoding of one level of a sort key. Each weight on that level must take one byte.
 fn expand_runs(level: &[u8]) -> impl Iterator<Item = u8> {
     level.iter().flat_map(|&byte| {
         let (weight, count) = match byte {

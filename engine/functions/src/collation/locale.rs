@@ -25,13 +25,15 @@ const FIELDS_SUFFIX: &str = "@fields";
 /// name is parsed.
 const MAX_NESTED_FIELD_LISTS: usize = 1000;
 
-/// The collators created so far, by locale name. Each is small: a few references into tables compiled into the binary.
+/// The collators created so far, by locale name. Each collator is small, holding only a few references into tables
+/// compiled into the binary.
 static COLLATORS: LazyLock<RwLock<FxHashMap<String, Vec<&'static Collator>>>> =
     LazyLock::new(Default::default);
 
 impl Collation {
-    /// Returns the collation of provider `libc` with the given `LC_COLLATE` and `LC_CTYPE`. The sort order's version is
-    /// taken from the name, as in `en_US.UTF-8@glibc-2.26`, or else from `stored`. An unknown version uses ICU's order.
+    /// Returns the `libc` provider's collation with the given `LC_COLLATE` and `LC_CTYPE`. The version of the sort
+    /// order comes from the locale name, as in `en_US.UTF-8@glibc-2.26`, or else from `stored`, the version recorded in
+    /// the catalog. An unknown version uses ICU's order.
     ///
     /// # Errors
     /// `22023` if a name is not that of a UTF-8 locale.
@@ -150,7 +152,7 @@ impl Collator {
     }
 }
 
-/// Parses the per-field collators that a name lists before [`FIELDS_SUFFIX`].
+/// Parses the list of per-field collators in a row collator's name, which is the part before [`FIELDS_SUFFIX`].
 fn parse_field_collators(mut list: &str) -> Option<Vec<Option<&'static Collator>>> {
     if list.matches(FIELDS_SUFFIX).count() > MAX_NESTED_FIELD_LISTS {
         return None;

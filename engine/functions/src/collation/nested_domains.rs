@@ -17,15 +17,15 @@ impl ValueOrder {
         Ok(if is_bpchar { ValueOrder { type_oid: types::BPCHAR, ..self } } else { self })
     }
 
-    /// Whether comparisons ignore this array's bounds, which they do if it is a value of a domain over `oidvector`.
+    /// Whether comparisons ignore this array's bounds. They do if the array is a value of a domain over `oidvector`.
     pub(super) fn ignores_array_bounds(self, env: &dyn Env, array: &ArrayValue) -> PgResult<bool> {
         Ok(array.elem_type == types::OID && is_bpchar_or_oidvector_domain(env, self.type_oid)?)
     }
 }
 
-/// Whether a type has an element or field whose type is a domain over `bpchar` or `oidvector`. Recognizing such a
-/// domain needs the catalog. Search keys and partition bounds are compared without the catalog, so they would treat
-/// some equal values of the type as different.
+/// Whether a type has an element or field whose type is a domain over `bpchar` or `oidvector`. Comparing such values
+/// correctly needs a catalog lookup to recognize the domain. Search keys and partition bounds are compared without the
+/// catalog, so some equal values of the type would be treated as different there.
 ///
 /// # Errors
 /// Fails if the catalog cannot be read.

@@ -1,5 +1,5 @@
-//! String comparisons under the call's collation. The parameter `T` is the type's OID, needed because the padding of
-//! `char(n)` is insignificant.
+//! String comparisons under the call's collation. The const parameter `T` is the string type's OID, needed because
+//! comparisons of `char(n)` ignore trailing spaces.
 
 use super::{INDETERMINATE_OID, ordering_collator};
 use crate::args::{arg, builtins};
@@ -79,7 +79,7 @@ fn cmp<const T: Oid>(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<i32> {
     })
 }
 
-/// Returns the larger value. If they are equal, `char(n)` returns the first and `text` the second.
+/// Returns the larger value. If the two are equal, returns the first for `char(n)` and the second for `text`.
 fn larger<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<Datum> {
     let order = ctx.value_order(T)?.compare(a, b);
     Ok(if order.is_gt() || order.is_eq() && T == BPCHAR { a.clone() } else { b.clone() })

@@ -131,7 +131,7 @@ fn days_since_monday(julian: i32) -> i32 {
     julian.rem_euclid(7)
 }
 
-/// The ISO 8601 week of a date, and the year that it belongs to.
+/// Returns the ISO 8601 year and week number of a date. Near New Year, the ISO year may differ from the calendar year.
 pub(crate) fn iso_week(year: i32, month: i32, day: i32) -> (i32, i32) {
     let julian = to_julian(year, month, day);
     let starts = |year: i32| iso_week_to_julian(year, 1);

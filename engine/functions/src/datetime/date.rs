@@ -17,7 +17,7 @@ use redoubt_error::{PgError, PgResult, code};
 pub(crate) const NEG_INFINITY: i32 = i32::MIN;
 pub(crate) const POS_INFINITY: i32 = i32::MAX;
 
-/// The maximum total size in bytes of the fields of an input string.
+/// The maximum total size in bytes of the fields that a date or time input is split into.
 const MAX_INPUT_BYTES: usize = 129;
 
 /// The exclusive limit of a time zone offset in seconds: 16 hours.

@@ -224,7 +224,7 @@ fn in_range_timetz(value: TimeTz, base: TimeTz, offset: Interval, sub: bool, les
     Ok(if less { value <= bound } else { value >= bound })
 }
 
-/// Like the sort key of `timetz`, but in 128 bits, because a frame bound may lie far outside a day.
+/// Like the sort key of `timetz`, but in 128 bits, because a window frame bound may lie far outside a day.
 fn wide_sort_key(time: TimeTz) -> (i128, i32) {
     (
         i128::from(time.time_us) + i128::from(time.offset_west_s) * i128::from(USECS_PER_SEC),

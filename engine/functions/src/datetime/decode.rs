@@ -66,7 +66,8 @@ struct Decoder<'a> {
     is_bc: bool,
     is_pm: Option<bool>,
     has_text_month: bool,
-    /// A pending label that determines the meaning of the next number (`y2001m02d04`, or `T` before a time).
+    /// A unit label that was just read and determines the meaning of the next number, such as the `y`, `m` and `d` in
+    /// `y2001m02d04`, or `T` before a time.
     pending_label: Option<Unit>,
     offset_west_s: i32,
     /// A named zone whose offset is resolved once the date is known.
@@ -96,7 +97,8 @@ pub(crate) fn decode_datetime(fields: Vec<Field>, env: &dyn Env) -> Result<Decod
     Ok(DecodedDateTime { kind: decoder.kind, civil: decoder.civil, offset_west_s: decoder.offset_west_s })
 }
 
-/// Decodes a time of day with an optional zone (and a date, when the zone needs one).
+/// Decodes a time of day with an optional zone. The input may also have a date, which is used for a zone whose offset
+/// depends on the date.
 ///
 /// # Errors
 /// Fails if the fields do not form a valid time.

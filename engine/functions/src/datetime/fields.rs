@@ -23,12 +23,12 @@ use redoubt_version::Behavior;
 /// The value of a field that `extract` or `date_part` took from a date, time or interval.
 enum ExtractedField {
     Integer(i64),
-    /// A number of microseconds and a scale. The field's value is that number times `10^-scale`.
+    /// A count of microseconds and a decimal scale. The extracted field's value is `count * 10^-scale`.
     Scaled(i64, i32),
     /// A Julian day and the microseconds within that day.
     Julian(i64, i64),
-    /// The time since the epoch: exactly in microseconds, which may exceed 64 bits, and as the `float8` seconds that
-    /// PostgreSQL computes.
+    /// The time since the epoch, in two forms: exact microseconds (which may exceed 64 bits), and the `float8` number
+    /// of seconds that PostgreSQL computes.
     Epoch(i128, f64),
     Infinite(bool),
     Null,
@@ -343,8 +343,8 @@ fn interval_part(name: &str, value: Interval) -> PgResult<Datum> {
     extract_interval_field(name, &value).map(ExtractedField::into_float8)
 }
 
-/// Clears all fields smaller than `unit`. Returns `None` if the unit does not support truncation, and otherwise whether
-/// the zone offset must be resolved again.
+/// Clears all fields smaller than `unit`. Returns `None` if the unit does not support truncation. Otherwise returns
+/// whether the caller must look up the zone offset again for the truncated time.
 fn truncate(civil: &mut CivilTime, unit: Unit) -> Option<bool> {
     let midnight = |civil: &mut CivilTime| civil.set_time(0);
     let year_start = |civil: &mut CivilTime, year: i32| {

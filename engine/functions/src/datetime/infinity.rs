@@ -53,7 +53,7 @@ pub(crate) fn timestamp_infinite_sign(value: i64) -> i32 {
     i32::from(value == POS_INFINITY) - i32::from(value == NEG_INFINITY)
 }
 
-/// The sum of a timestamp and an interval of which at least one is infinite.
+/// Returns the sum of a timestamp and an interval, when at least one of the two is infinite.
 pub(crate) fn infinite_sum(value: i64, span: Interval) -> PgResult<i64> {
     match timestamp_infinite_sign(value) + span.infinite_sign() {
         ..0 => Ok(NEG_INFINITY),

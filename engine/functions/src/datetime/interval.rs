@@ -16,7 +16,7 @@ use crate::{Datum, Env, Interval, IntervalStyle};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-/// The maximum total size in bytes of the fields of an input string.
+/// The maximum total size in bytes of the fields that an interval input is split into.
 const MAX_INPUT_BYTES: usize = 256;
 
 /// I/O functions of `interval`.

@@ -206,7 +206,7 @@ fn add_months(civil: &mut CivilTime, months: i32) -> PgResult<()> {
     Ok(())
 }
 
-/// Adds days, going through the Julian day, which must not become negative.
+/// Adds days to a date, by way of its Julian day number. Fails if that number would become negative.
 fn add_days(civil: &mut CivilTime, days: i32) -> PgResult<()> {
     let julian = civil.julian_day().checked_add(days).filter(|julian| *julian >= 0);
     civil.set_date(julian.ok_or_else(crate::datetime::timestamp::out_of_range_error)?);

@@ -121,11 +121,12 @@ mod unit_seen {
     pub(super) const TIME: u32 = HOUR | MINUTE | ALL_SECONDS;
 }
 
-/// The result of parsing: an interval, or `None` if its months overflow.
+/// The result of parsing an interval. It is `Ok(None)` if the total number of months overflows.
 pub(crate) type IntervalParseResult = Result<Option<Interval>, DateTimeError>;
 
-/// Decodes the fields from right to left, so that each unit is seen before its value. `range` is the type modifier's
-/// field restriction, which determines the unit of a number that has none.
+/// Decodes an interval's fields from right to left, so that each unit is seen before its value. `range` is the type
+/// modifier's field restriction (such as `DAY TO SECOND`), which determines the unit of a number that is written
+/// without one.
 pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> IntervalParseResult {
     if let [only] = fields
         && Behavior::InfiniteIntervals.is_on()
@@ -200,7 +201,8 @@ pub(crate) fn decode(fields: &[Field], range: i32, style: IntervalStyle) -> Inte
     Ok(parts.finish())
 }
 
-/// Whether a unit is not preceded by a value, or `ago` is not the last word.
+/// Whether an interval's text has a misplaced word: a unit with no value before it, or an `ago` that is not the last
+/// word.
 fn has_stray_word(fields: &[Field]) -> bool {
     fields.iter().enumerate().any(|(at, field)| match unit_word(&field.text) {
         Some(UnitWord::Unit(_)) => at == 0 || fields[at - 1].kind == FieldKind::Word,
@@ -209,7 +211,7 @@ fn has_stray_word(fields: &[Field]) -> bool {
     })
 }
 
-/// Looks up a unit name. Returns `None` for a filler word.
+/// Looks up an interval unit by name. Returns `None` for a word that is accepted but ignored.
 fn lookup_unit_word(text: &str) -> Result<Option<UnitWord>, DateTimeError> {
     match unit_word(text) {
         Some(UnitWord::Ignore) => Ok(None),
@@ -453,8 +455,8 @@ pub(crate) fn decode_iso(text: &str) -> IntervalParseResult {
     Ok(parts.finish())
 }
 
-/// Parses the date in ISO 8601's alternative format. Returns the text after the `T`, or an empty string at the end of
-/// the input.
+/// Parses the date part of an interval in ISO 8601's alternative format, such as `0001-02-03`. Returns the text after
+/// the `T`, or an empty string at the end of the input.
 fn parse_iso_alternative_date<'a>(
     parts: &mut IntervalParts,
     value: i64,
@@ -499,7 +501,8 @@ fn parse_iso_alternative_date<'a>(
     }
 }
 
-/// Parses the time in ISO 8601's alternative format, which must end the input.
+/// Parses the time part of an interval in ISO 8601's alternative format, such as `04:05:06` or `040506`. Nothing may
+/// follow it.
 fn parse_iso_alternative_time(
     parts: &mut IntervalParts,
     value: i64,

@@ -1,4 +1,5 @@
-//! Numbers in date and time input. Which field an unlabelled number sets depends on the fields before it.
+//! Decodes numbers in date and time input. If a number has no unit label, the field that it sets depends on the fields
+//! seen before it.
 
 use crate::DateOrder;
 use crate::datetime::calendar::{CivilTime, USECS_PER_DAY};
@@ -36,8 +37,8 @@ pub(crate) fn date_parts(text: &str) -> Result<Vec<&str>, DateTimeError> {
     Ok(parts)
 }
 
-/// Interprets a number as the next field of a date (or as a time, when the date is complete). Returns the fields that
-/// it set.
+/// Interprets a number as the next field of a date (or as a time, when the date is complete). Returns a bit mask of the
+/// fields that it set.
 ///
 /// # Errors
 /// Fails if the number is not valid as that field.
@@ -103,8 +104,8 @@ pub(crate) fn decode_single(
 const DATE_WITHOUT_DAY: u32 = seen::YEAR | seen::MONTH;
 const DATE_WITHOUT_YEAR: u32 = seen::MONTH | seen::DAY;
 
-/// Interprets digits without delimiters: `yyyymmdd`, `yymmdd`, `hhmmss` or `hhmm`, with an optional fraction. Returns
-/// the fields that it set.
+/// Interprets digits without delimiters: `yyyymmdd`, `yymmdd`, `hhmmss` or `hhmm`, with an optional fraction. Returns a
+/// bit mask of the fields that it set.
 ///
 /// # Errors
 /// `BadFormat` if the number of digits matches none of these.
@@ -165,8 +166,8 @@ pub(crate) struct ClockTime {
     pub(crate) usec: i32,
 }
 
-/// Reads `hh:mm`, `hh:mm:ss.ffffff` or `mm:ss.fff`. Two fields are minutes and seconds when
-/// `minutes_first`, or when a fraction follows.
+/// Parses `hh:mm`, `hh:mm:ss.ffffff` or `mm:ss.fff`. An input with only two fields is read as minutes and seconds if
+/// `minutes_first` is set or a fraction follows.
 ///
 /// # Errors
 /// `BadFormat`, or `FieldOverflow` for minutes and seconds out of range.

@@ -62,7 +62,7 @@ impl DateTimeError {
 pub(crate) enum FieldKind {
     /// A field of digits, possibly with a decimal point.
     Number,
-    /// Digits and delimiters, or text with punctuation: a date or a zone name.
+    /// A date or a zone name: either digits with delimiters, or letters with punctuation.
     Date,
     /// A field of digits and colons, such as `12:30:00`.
     Time,
@@ -278,7 +278,7 @@ pub(crate) enum DateWord {
     Ignore,
 }
 
-/// Only the first ten characters of a keyword are compared.
+/// The number of leading characters of a date or time keyword that are compared. Any others are ignored.
 const MAX_KEYWORD_LEN: usize = 10;
 
 fn truncate_keyword(word: &str) -> &str {
@@ -334,7 +334,7 @@ pub(crate) fn date_word(word: &str) -> Option<DateWord> {
     })
 }
 
-/// What a word means in an interval or as a unit name.
+/// The meaning of a word that appears in an interval's text or is given as a unit name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UnitWord {
     Unit(Unit),

@@ -29,7 +29,7 @@ const MIN_TIMESTAMP: i64 = -211_813_488_000_000_000;
 /// One past the last valid timestamp, 294277-01-01.
 const END_TIMESTAMP: i64 = 9_223_371_331_200_000_000;
 
-/// The maximum total size in bytes of the fields of an input string.
+/// The maximum total size in bytes of the fields that a timestamp input is split into.
 const MAX_INPUT_BYTES: usize = 153;
 
 /// I/O functions of `timestamp`.

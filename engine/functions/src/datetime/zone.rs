@@ -1,4 +1,4 @@
-//! Zones in dates and times: numeric displacements, and the offset of a zone at a local time.
+//! Time zones in date and time values: parses numeric UTC offsets, and finds a zone's offset at a given local time.
 
 use crate::Env;
 use crate::datetime::calendar::CivilTime;
@@ -93,7 +93,7 @@ impl NamedZone {
     }
 }
 
-/// The transaction's time in the session's zone, and that zone's offset.
+/// Returns the transaction's start time in the session's time zone, and that zone's offset in seconds west of UTC.
 pub(crate) fn current_time(env: &dyn Env) -> (CivilTime, i32) {
     to_local(env.transaction_timestamp_us(), &env.settings().timezone)
 }

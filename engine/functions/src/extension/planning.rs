@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 /// use.
 pub const SUMMARY_STAKIND: i16 = 10_001;
 
-/// A type's `typanalyze` function: computes a summary from non-NULL sample values and a statistics target.
+/// A type's `typanalyze` function: computes a statistics summary from non-NULL sample values and a statistics target.
 pub type AnalyzeFn = fn(&[&Datum], usize) -> PgResult<Vec<f32>>;
 
 /// An operator's selectivity estimator: returns the fraction of non-NULL operand pairs that match. The `f64` argument
@@ -23,7 +23,7 @@ pub type SupportFn = fn(&str) -> &'static [ImpliedCondition];
 pub enum Operand<'a> {
     /// The operand's value is known.
     Value(&'a Datum),
-    /// The operand is a column with this statistics summary.
+    /// The operand is a column, with the statistics that its type's `typanalyze` function computed.
     Summary(&'a [f32]),
     /// Nothing is known about the operand.
     Unknown,

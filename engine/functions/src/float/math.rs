@@ -216,7 +216,7 @@ fn prevent_constant_folding(x: f64) -> f64 {
     std::hint::black_box(x)
 }
 
-/// `asin` in degrees for 0 to 1, exact at 0, 0.5 and 1.
+/// Computes `asin` in degrees for an argument from 0 to 1. The result is exact at 0, 0.5 and 1.
 fn asind_q1(x: f64) -> f64 {
     if x <= 0.5 {
         (x.asin() / prevent_constant_folding(0.5).asin()) * 30.0
@@ -225,7 +225,7 @@ fn asind_q1(x: f64) -> f64 {
     }
 }
 
-/// `acos` in degrees for 0 to 1, exact at 0, 0.5 and 1.
+/// Computes `acos` in degrees for an argument from 0 to 1. The result is exact at 0, 0.5 and 1.
 fn acosd_q1(x: f64) -> f64 {
     if x <= 0.5 {
         90.0 - (x.asin() / prevent_constant_folding(0.5).asin()) * 30.0
@@ -321,7 +321,8 @@ pub(crate) fn sind(x: f64) -> PgResult<f64> {
     Ok(sign * sind_q1(x))
 }
 
-/// Folds an angle into 0 to 90 degrees for tangent and cotangent, with the result's sign.
+/// Reduces an angle to the range 0 to 90 degrees, for tangent and cotangent. Also returns the sign to apply to their
+/// result.
 fn reduce_tangent_angle(x: f64) -> (f64, f64) {
     let (mut x, mut sign) = (x % 360.0, 1.0);
     if x < 0.0 {

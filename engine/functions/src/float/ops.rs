@@ -160,7 +160,7 @@ fn smaller<T: Float>(a: T, b: T) -> T {
     if lt(a, b) { a } else { b }
 }
 
-/// Rounds half to even, then checks the integer's range.
+/// Rounds a float half to even, then checks that the result is in the target integer type's range.
 fn to_integer<T: Into<f64>>(value: T, min: f64, end: f64, type_name: &str) -> PgResult<i64> {
     let rounded = value.into().round_ties_even();
     if rounded >= min && rounded < end { Ok(rounded as i64) } else { Err(out_of_range_error(type_name)) }

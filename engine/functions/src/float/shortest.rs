@@ -12,7 +12,7 @@ pub(crate) static POWERS_OF_TEN: [f64; 23] = [
     1e19, 1e20, 1e21, 1e22,
 ];
 
-/// A decimal: digits without leading zero, and the power of ten of the first digit.
+/// A decimal number in scientific form: its digits, without leading zeros, and the power of ten of the first digit.
 pub(crate) struct Decimal {
     pub(crate) negative: bool,
     pub(crate) digits: [u8; 40],
@@ -65,13 +65,14 @@ impl Decimal {
         decimal
     }
 
-    /// The first `len` digits as an integer, and the power of ten it is to be scaled by.
+    /// Returns the first `len` digits as an integer, and the power of ten to multiply that integer by to approximate
+    /// the number.
     fn leading_digits(&self, len: usize) -> (u64, i32) {
         let value = self.digits[..len].iter().fold(0u64, |value, digit| value * 10 + u64::from(digit - b'0'));
         (value, self.exponent - (len as i32 - 1))
     }
 
-    /// Replaces the digits with those of `value * 10^scale`, without trailing zeros.
+    /// Sets the decimal to `value * 10^scale`, dropping trailing zero digits.
     fn set_integer(&mut self, value: u64, scale: i32) {
         let mut buffer = itoa::Buffer::new();
         let text = buffer.format(value).as_bytes();
@@ -121,7 +122,7 @@ impl BinaryFloat {
         }
     }
 
-    /// True when this float is exactly `twice * 10^scale / 2`.
+    /// Whether this float is exactly half of `twice * 10^scale`.
     fn equals_half_decimal(&self, twice: u64, scale: i32) -> bool {
         decimal_equals_binary(twice, scale, self.mantissa, self.exponent + 1)
     }

@@ -139,7 +139,8 @@ impl ToCharFields {
         if self.is_interval { Err(invalid_for_interval_error()) } else { Ok(()) }
     }
 
-    /// Converts an astronomical year to the usual numbering, which has no year 0. The era is a separate field.
+    /// Converts an astronomical year (in which 0 is 1 BC) to the usual numbering, which has no year 0. The era (BC or
+    /// AD) is printed by a separate field.
     fn display_year(&self, year: i32) -> i64 {
         let year = i64::from(year);
         if self.is_interval || year > 0 { year } else { 1 - year }

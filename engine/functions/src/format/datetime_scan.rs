@@ -106,8 +106,8 @@ impl Scanner<'_> {
         self.rest = &self.rest[bytes..];
     }
 
-    /// Parses an integer of up to `len` digits, or of all available digits with `slurp`. Returns it and the number of
-    /// bytes consumed.
+    /// Parses an integer of up to `len` digits or, if `slurp` is true, of all consecutive digits. Returns the integer
+    /// and the number of bytes consumed.
     fn parse_integer(&mut self, len: usize, slurp: bool, name: &str) -> PgResult<(i32, usize)> {
         let before = self.rest.len();
         let whole = self.rest;
@@ -199,7 +199,7 @@ fn leading_integer(text: &str) -> (Option<i64>, usize) {
     (value.map(|value| if negative { -value } else { value }), at + digits)
 }
 
-/// Sets a field. If the field was already set, the value must be the same.
+/// Sets a parsed date or time field. Fails if the field was already set to a different value.
 fn set_field(field: &mut i32, value: i32, name: &str) -> PgResult<()> {
     if *field != 0 && *field != value {
         return Err(bad_format_error(format!(
@@ -223,7 +223,8 @@ fn expand_partial_year(year: i32) -> i32 {
 }
 
 impl ParsedFields {
-    /// Parses a text. With `strict`, follows the SQL standard, where every character has to match.
+    /// Parses a text according to the `pieces` of a format string. With `strict`, follows the SQL standard, where every
+    /// character has to match.
     fn parse(text: &str, pieces: &[Piece], strict: bool, ctx: &CallContext<'_>) -> PgResult<ParsedFields> {
         let mut read = ParsedFields::default();
         let settings = ctx.env.settings();

@@ -16,7 +16,8 @@ struct NumberWriter<'a> {
     use_angle_brackets: bool,
     sign_position: SignPosition,
     zero_padding_start: usize,
-    /// The number's text without its sign. `text_offset` is the position of the next character to write.
+    /// The text of the number being formatted, without its sign. `text_offset` is the position in it of the next
+    /// character to output.
     unsigned_text: &'a [u8],
     text_offset: usize,
     /// The offset of the last digit (or the decimal point) that is printed when fill mode (`FM`) drops trailing zeros.
@@ -24,13 +25,13 @@ struct NumberWriter<'a> {
     last_kept_offset: Option<usize>,
     leading_padding: usize,
     last_digit_position: usize,
-    /// The number of digit positions of the picture processed so far.
+    /// The number of digit positions in the format string that have been processed so far.
     current_digit_position: usize,
     /// Whether a digit has just been written, in which case a group separator is printed.
     just_wrote_digit: bool,
 }
 
-/// Formats a number's text (digits with an optional point and fraction) according to a picture.
+/// Formats a number's text (digits with an optional point and fraction) according to a `to_char` format string.
 fn apply_picture(picture: &NumberPicture, number: &str, negative: bool, leading_padding: usize) -> String {
     let bytes = number.as_bytes();
     let mut writer = NumberWriter {
@@ -77,8 +78,8 @@ fn apply_picture(picture: &NumberPicture, number: &str, negative: bool, leading_
 }
 
 impl NumberWriter<'_> {
-    /// Finds the last digit that is printed when fill mode (`FM`) drops trailing zeros. Digits at a `0` in the picture
-    /// are kept even if they are zeros.
+    /// Finds the last digit that is printed when fill mode (`FM`) drops trailing zeros. A digit whose pattern in the
+    /// format string is `0` is kept even if it is zero.
     fn find_last_kept_digit(&mut self) {
         let Some(point) = self.unsigned_text.iter().position(|byte| *byte == b'.') else { return };
         let mut last = point;
@@ -141,7 +142,8 @@ impl NumberWriter<'_> {
         }
     }
 
-    /// Whether the current digit is the lone zero before the point of a fraction, which the pattern `9` does not print.
+    /// Whether the current digit is the lone zero before the decimal point, as in `0.5`. The format pattern `9` does
+    /// not print that zero.
     fn is_zero_before_point(&self) -> bool {
         !self.picture.has_leading_zeros
             && self.text_offset == 0
@@ -242,7 +244,8 @@ impl NumberWriter<'_> {
     }
 }
 
-/// Formats a number's digits according to a picture, with padding, or as `#`s if the number does not fit.
+/// Formats a number's digits according to a `to_char` format string, with padding. If the number does not fit, its
+/// digits are printed as `#`.
 fn format_digits(picture: &NumberPicture, pre: usize, text: &str, negative: bool) -> Datum {
     let whole = text.find('.').unwrap_or(text.len());
     if whole > pre {
@@ -342,7 +345,8 @@ fn format_scientific(value: &Numeric, digits: usize) -> String {
     out
 }
 
-/// Returns the `#` pattern that a scientific picture prints for NaN or an infinity.
+/// Returns the string of `#` signs that `to_char` prints for NaN or an infinity when the format uses scientific
+/// notation.
 fn scientific_overflow_text(picture: &NumberPicture) -> String {
     let mut text: Vec<u8> = vec![b'#'; picture.integer_digits + picture.fraction_digits + 6];
     text[0] = b' ';

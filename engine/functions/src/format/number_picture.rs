@@ -71,8 +71,8 @@ pub(crate) struct NumberPicture {
     pub(crate) fraction_digits: usize,
     /// The number of digits after the pattern `V`, which multiplies the value by ten to the power of this number.
     pub(crate) shift_digits: usize,
-    /// The one-based digit position from which leading zeros are written. `zero_padding_end` is the position of the
-    /// picture's last `0`.
+    /// The one-based digit position from which leading zeros are written. The next field, `zero_padding_end`, is the
+    /// position of the last `0` in the format string.
     pub(crate) zero_padding_start: usize,
     pub(crate) zero_padding_end: usize,
     pub(crate) sign_position: SignPosition,

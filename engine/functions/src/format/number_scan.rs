@@ -39,7 +39,7 @@ impl NumberReader<'_> {
         }
     }
 
-    /// Skips up to `count` characters that cannot be part of a number.
+    /// Skips up to `count` characters, stopping early at one that could be part of a number.
     fn skip_text(&mut self, count: usize) {
         for _ in 0..count {
             if self.peek().is_none_or(|byte| b"0123456789.,+-".contains(&byte)) {
@@ -82,8 +82,8 @@ impl NumberReader<'_> {
         }
     }
 
-    /// Reads a digit or the decimal point, with an optional sign before or after it. The caller advances past the
-    /// character.
+    /// Reads a digit or the decimal point, with an optional sign before or after it. The last character read is left
+    /// unconsumed, and the caller must advance past it.
     fn read_digit_or_point(&mut self, item: Item) {
         if self.peek() == Some(b' ') {
             self.offset += 1;

@@ -3,10 +3,10 @@
 
 use redoubt_error::PgResult;
 
-/// A picture longer than this is not cached, and parsing it checks for interrupts.
+/// A `to_char` format string longer than this is not cached, and interrupts are checked while it is parsed.
 const MAX_CACHED_PICTURE_BYTES: usize = 4096;
 
-/// A date and time template pattern, named after its keyword.
+/// A `to_char` template pattern for dates and times. Each variant is named after the pattern's keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // Each is named as in the documentation's table.
 pub(crate) enum Field {
@@ -138,7 +138,8 @@ static KEYWORDS: &[KeywordEntry] = {
     ]
 };
 
-/// Checks for interrupts if `rest`, the unparsed part of a picture, is long. Called once per piece.
+/// Checks for interrupts if `rest`, the unparsed part of a `to_char` format string, is long. Called once per parsed
+/// field or literal.
 pub(crate) fn check_interrupts(rest: &str) -> PgResult<()> {
     if rest.len() > MAX_CACHED_PICTURE_BYTES { crate::interrupts::check() } else { Ok(()) }
 }
@@ -252,7 +253,7 @@ pub(crate) fn parse_datetime_picture_cached(picture: &str) -> PgResult<std::rc::
     use std::cell::RefCell;
     use std::rc::Rc;
     type PictureCache = Vec<(String, Rc<[Piece]>)>;
-    /// The number of cached pictures, the same as in PostgreSQL.
+    /// The number of parsed format strings that are cached, the same as in PostgreSQL.
     const CACHE_ENTRIES: usize = 20;
     thread_local! {
         static PICTURE_CACHE: RefCell<PictureCache> = const { RefCell::new(Vec::new()) };

@@ -13,7 +13,7 @@ use crate::compare::cmp_float;
 use crate::{ScalarFn, interrupts};
 use redoubt_error::{PgError, PgResult, code};
 
-/// A shape's point that is closest to another shape, and the distance.
+/// The point of one shape that is closest to another shape, and its distance from that shape.
 #[derive(Clone, Copy)]
 struct ClosestPoint(Point, f64);
 
@@ -297,7 +297,8 @@ fn inscribed_polygon(corners: i32, Circle { center, radius }: Circle) -> PgResul
     }
 }
 
-/// Defines functions of two shapes. A second symbol names the same function with its arguments swapped.
+/// Defines geometric functions that take two shapes. If an entry lists a second `prosrc` symbol, that symbol is the
+/// same function with its arguments swapped.
 macro_rules! of_two {
     ($($($symbol:literal)|+ ($a:ident: $left:ty, $b:ident: $right:ty) $body:expr;)*) => {
         &[$($(of_two!(@one $symbol, $a: $left, $b: $right, $body),)+)*]

@@ -79,7 +79,8 @@ impl JsonbOps {
         (self == JsonbOps::KeysAndValues).then(|| tagged_key(MEMBER_NAME_TAG, name))
     }
 
-    /// Returns a scalar's index key, or `None` if the key depends on the path and the path is unknown.
+    /// Returns a scalar's GIN key. Returns `None` for an array or object, or if the key must include the scalar's path
+    /// (as in `jsonb_path_ops`) and the path is unknown.
     fn scalar_key(self, scalar: &Jsonb, path: Option<PathHash>) -> Option<Vec<u8>> {
         let key = match scalar {
             Jsonb::Null => vec![b'z'],
@@ -98,8 +99,8 @@ impl JsonbOps {
         }
     }
 
-    /// Returns the keys that a document must have for a predicate to be true. `current` is the path of `@`, which is
-    /// unknown after a wildcard.
+    /// Returns the GIN keys that a document must have for a `jsonpath` predicate to be true. `current` is the hash of
+    /// the path to the current item (`@`), or `None` after a wildcard, when that path is unknown.
     fn predicate_query(self, predicate: &StepChain, current: Option<PathHash>, depth: usize) -> GinQuery {
         let part = |chain| self.predicate_query(chain, current, depth + 1);
         let yields = |chain, scalar| self.accessor_query(chain, scalar, current, depth + 1);

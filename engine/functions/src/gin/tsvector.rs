@@ -1,4 +1,5 @@
-//! `tsvector_ops`: a key for each lexeme. Positions and weights are left to the recheck.
+//! The GIN operator class `tsvector_ops`, which indexes a key for each lexeme. Positions and weights are not indexed,
+//! and are checked when rows are rechecked.
 
 use super::{GinClass, GinQuery, MAX_QUERY_DEPTH};
 use crate::text_search::tsquery::{BinaryOperator, Node};

@@ -1,6 +1,7 @@
-//! A GiST class for any ordered type. A key holds the lowest and the highest of the byte strings in its subtree.
+//! A GiST operator class for any ordered type. Values are encoded as byte strings, and a key holds the lowest and the
+//! highest string in its subtree.
 //!
-//! It is stored as the length of the lower bound in one byte, followed by both bounds. For a single value the upper
+//! A key is stored as the length of the lower bound in one byte, followed by both bounds. For a single value the upper
 //! bound is omitted.
 
 use super::signature_bounds::SignatureBoundsClass;
@@ -8,12 +9,12 @@ use super::terms::TermsClass;
 use crate::{Datum, Env, GistClass, Penalty};
 use redoubt_error::PgResult;
 
-/// The maximum length of a bound in a key. Longer strings are truncated. That preserves their order but can make some
-/// of them equal, so all bounds are inclusive.
+/// The maximum length of a bound in a GiST key. Longer strings are truncated. Truncation preserves their order but can
+/// make different strings equal, so all bounds are treated as inclusive.
 const MAX_BOUND_BYTES: usize = 120;
 
-/// SP-GiST's `text_ops`. Strategies from 11 on are the collation-aware comparisons, which the planner uses only if the
-/// collation orders by code point. The last strategy is `^@`.
+/// SP-GiST's `text_ops`. Strategy numbers from 11 up are the collation-aware comparisons, which the planner uses only
+/// if the collation orders by code point. The highest strategy number is that of the prefix operator `^@`.
 pub(super) static TEXT_OPS: BoundsClass = BoundsClass {
     encode: |value| Ok(value.as_str()?.into()),
     search_for_strategy: |value, strategy| {
@@ -29,7 +30,8 @@ pub(super) static TEXT_OPS: BoundsClass = BoundsClass {
     signature_terms: None,
 };
 
-/// A GiST class whose keys are the lower and upper bounds of order-preserving byte strings.
+/// A GiST operator class that encodes values as order-preserving byte strings. Each key holds a lower and an upper
+/// bound on those strings.
 #[derive(Debug)]
 pub struct BoundsClass {
     /// Encodes a value as bytes that sort in the same order as the values.
@@ -189,7 +191,7 @@ fn decode_bounds(key: &[u8]) -> (&[u8], &[u8]) {
     (low, if high.is_empty() { low } else { high })
 }
 
-/// Returns how far `to` is above `from`, with both interpreted as base-256 fractions.
+/// Returns how much greater `to` is than `from`, reading both byte strings as base-256 fractions.
 fn byte_string_distance(from: &[u8], to: &[u8]) -> f64 {
     if to <= from {
         return 0.0;

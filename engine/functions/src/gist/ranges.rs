@@ -18,13 +18,14 @@ pub(crate) struct RangeClass;
 
 /// Flag: the key covers an empty range.
 const FLAG_HAS_EMPTY: u8 = 1;
-/// Flag: the key covers a non-empty range. The flags are then followed by the length of the lower endpoint and by both
-/// endpoints.
+/// A flag in a GiST key: the key covers at least one non-empty range. If it is set, the flags byte is followed by the
+/// length of the lower endpoint and by both endpoints.
 const FLAG_HAS_NON_EMPTY: u8 = 2;
-/// Flag: the query could not be encoded, so any key may match it.
+/// A flag in an encoded query: the query's range could not be encoded, so every index key must be treated as a possible
+/// match.
 const FLAG_UNENCODED_QUERY: u8 = 4;
-/// Flag: the key's endpoints are a collator's sort keys. A query for a single element cannot be compared with them,
-/// because an element, unlike a range, does not carry its collator.
+/// A flag in a GiST key: its endpoints are stored as a collator's sort keys. A query for a single element cannot be
+/// compared with such endpoints, because an element, unlike a range, does not carry its collator.
 const FLAG_COLLATED: u8 = 8;
 
 /// Strategy numbers of the operator families.
@@ -187,7 +188,8 @@ impl GistClass for RangeClass {
         *key = both;
     }
 
-    /// The penalty is how far the endpoints would move. Empty ranges are kept together where possible.
+    /// Returns the cost of adding `added` to `key`: how far the key's endpoints would move. The costs also favor
+    /// grouping empty ranges under the same key.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
         let (key, added) = (RangeKey::read(key), RangeKey::read(added));
         match (key.has_flag(FLAG_HAS_NON_EMPTY), added.has_flag(FLAG_HAS_NON_EMPTY)) {

@@ -1,5 +1,5 @@
-//! A GiST class whose keys are a bit signature followed by lower and upper bounds, for searches that bounds alone
-//! cannot narrow.
+//! A GiST operator class whose keys hold a bit signature followed by lower and upper bounds. The signature speeds up
+//! searches for which the bounds alone exclude nothing.
 
 use super::bounds::BoundsClass;
 use super::terms::TermsClass;
@@ -11,9 +11,9 @@ use redoubt_error::PgResult;
 /// bounds.
 const MAX_SIGNATURE_BYTES: usize = 1700;
 
-/// A GiST class whose keys combine lower and upper bounds with a bit signature of the values' terms (searchable parts).
-/// Only the bounds determine where an entry is inserted. An encoded query has three parts: the length of the query on
-/// the bounds, that query, and the query on the signature.
+/// A GiST operator class whose keys combine lower and upper bounds with a bit signature of the values' terms
+/// (searchable parts). Only the bounds determine where an entry is inserted. An encoded query consists of a length, a
+/// query of that length for the bounds, and a query for the signature.
 #[derive(Debug)]
 pub(super) struct SignatureBoundsClass {
     bounds: &'static BoundsClass,
@@ -22,7 +22,8 @@ pub(super) struct SignatureBoundsClass {
 }
 
 impl SignatureBoundsClass {
-    /// Returns the class for a signature length. Each one is created once and cached for the life of the process.
+    /// Returns the operator class whose bit signatures are `bytes` long. The class for each length is created once and
+    /// cached for the life of the process.
     pub(super) fn get_or_create(
         bounds: &'static BoundsClass,
         terms: &'static TermsClass,

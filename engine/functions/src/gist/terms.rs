@@ -26,7 +26,8 @@ pub struct TermsClass {
     pub extract_query: fn(&Datum, i16, &dyn Env) -> PgResult<TermCondition>,
 }
 
-/// A condition on a value's terms, in postfix order. It is monotonic: adding terms to a value never makes it false.
+/// A condition on the terms (searchable parts, such as trigrams or words) that a value contains, in postfix order. It
+/// is monotonic: adding terms to a value never makes it false.
 pub struct TermCondition(pub Vec<ConditionStep>);
 
 /// One step of a [`TermCondition`].
@@ -65,7 +66,8 @@ impl TermCondition {
         TermCondition(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
     }
 
-    /// Serializes the condition as two numbers per step, with each term replaced by its signature bit.
+    /// Serializes the condition as two numbers per step. Each term is replaced by the number of the bit that represents
+    /// it in a GiST signature.
     fn compile(&self, out: &mut Vec<u8>) {
         for step in &self.0 {
             let numbers = match step {
@@ -179,7 +181,8 @@ impl GistClass for SizedTermsClass {
 }
 
 impl GistClass for TermsClass {
-    /// Returns the class for a signature length. Each one is created once and cached for the life of the process.
+    /// Returns the variant of this operator class whose bit signatures are `bytes` long. Each variant is created once
+    /// and cached for the life of the process.
     fn with_signature_len(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
         static CLASSES: Mutex<Vec<&SizedTermsClass>> = Mutex::new(Vec::new());
         let (mut made, bytes) = (CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));

@@ -1,4 +1,4 @@
-//! `tsvector_ops` and `tsquery_ops`: signatures of the lexemes.
+//! The GiST operator classes `tsvector_ops` and `tsquery_ops`, whose keys are bit signatures of the lexemes.
 
 use super::terms::{ConditionStep, Term, TermCondition, TermsClass};
 use crate::args::FromDatum;
@@ -34,7 +34,8 @@ fn tsquery_terms(query: &Datum) -> PgResult<Vec<Term>> {
     Ok(sorted_words(FromDatum::from_datum(query)?).into_iter().map(Term::from).collect())
 }
 
-/// Converts a `tsquery` to a term condition. Prefixes and negations always match, because a signature cannot test them.
+/// Converts a `tsquery` to a condition on which lexemes are present. Prefix matches and negations are treated as always
+/// true, because a GiST signature cannot test them.
 fn required_terms(query: &Node) -> TermCondition {
     let (mut steps, mut pending) = (Vec::new(), vec![query]);
     while let Some(node) = pending.pop() {

@@ -212,7 +212,8 @@ fn lcm<T: Integer>(a: T, b: T) -> PgResult<T> {
     i64::try_from(product).ok().and_then(|value| T::try_from(value).ok()).ok_or_else(T::overflow_error)
 }
 
-/// Window frame test for RANGE with an offset: is `value` within `offset` of `base`?
+/// The `in_range` test for a RANGE window frame: whether `value` is on the requested side of `base` plus or minus
+/// `offset`.
 fn in_range<T: Into<i64>, O: Into<i64>>(
     value: T,
     base: T,

@@ -1,4 +1,4 @@
-//! `json_agg`, `json_object_agg`, and the same for `jsonb`. The strict ones leave NULL values out.
+//! `json_agg`, `json_object_agg` and their `jsonb` counterparts. The `_strict` variants leave out NULL values.
 
 use super::build::{
     JsonTypeCategory, categorise, invalid_parameter_error, key_text, make_jsonb, null_key_error, to_jsonb,
@@ -13,7 +13,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::collections::HashSet;
 
-/// The keys seen so far for an object WITH UNIQUE KEYS, including those of omitted members.
+/// The keys seen so far in an object built WITH UNIQUE KEYS. This includes the keys of members that were left out of
+/// the object because their value is NULL.
 #[derive(Clone, Default)]
 pub(crate) struct SeenKeys(HashSet<Box<str>>);
 
@@ -36,7 +37,7 @@ pub(crate) fn duplicate_key_error(key: Option<&str>) -> PgError {
     PgError::new(code::DUPLICATE_JSON_OBJECT_KEY_VALUE, message)
 }
 
-/// The state of the `json` aggregates: the text written so far.
+/// The state of the `json` aggregates: the text written so far, and the object keys seen so far.
 #[derive(Clone)]
 struct JsonAggState(String, SeenKeys);
 

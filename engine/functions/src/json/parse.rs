@@ -104,7 +104,7 @@ fn scan_number(bytes: &[u8], mut at: usize) -> (usize, bool) {
     (at + rest, valid && rest == 0)
 }
 
-/// Whether a byte is part of a word token, for the purpose of error messages.
+/// Whether a byte can be part of a word. Used to find the end of an invalid token that an error message quotes.
 fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80
 }

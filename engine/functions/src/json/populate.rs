@@ -143,8 +143,8 @@ fn populate_field(
     populate_array(source, TargetColumn { type_oid: info.elem, ..column }, env)
 }
 
-/// Converts a whole JSON document to a value of a non-domain type. A JSON string keeps its quotes here, whereas it
-/// loses them when an object's field is converted.
+/// Converts a whole JSON document to a value of a non-domain type. If the document is a JSON string, its quotes are
+/// kept. (They are removed when the string is an object's field.)
 pub(crate) fn convert_document(value: &Jsonb, type_oid: Oid, typmod: i32, env: &dyn Env) -> PgResult<Datum> {
     match env.type_info(type_oid)? {
         _ if type_oid == types::JSONB => Ok(value.clone().into_datum()),
@@ -214,7 +214,7 @@ impl ArrayPopulator<'_> {
         Ok(())
     }
 
-    /// Finishes a sub-array of the array at this level, and checks that its length matches that of its siblings.
+    /// Finishes one sub-array at this nesting level, and checks that it has the same length as its siblings.
     fn finish_sub_array(&mut self, level: usize) -> PgResult<()> {
         let count = std::mem::take(&mut self.element_counts[level]);
         if *self.dims[level].get_or_insert(count) != count {
@@ -317,7 +317,8 @@ fn check_column_definitions(desc: &TupleDesc, ctx: &CallContext<'_>) -> PgResult
     Ok(())
 }
 
-/// Returns the row type of `json_populate_record(set)`, which is the type of its first argument.
+/// Returns the result row type of `json_populate_record` or `json_populate_recordset`, which is the type of the first
+/// argument.
 fn row_type_from_argument(ctx: &CallContext<'_>, former: &Datum, function: &str) -> PgResult<RowType> {
     let mut oid = ctx.arg_type(0)?;
     let mut domain = None;

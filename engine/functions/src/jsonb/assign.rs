@@ -58,8 +58,8 @@ fn set_at_path(value: &Jsonb, path: &[String], level: usize, new: Jsonb) -> PgRe
     }
 }
 
-/// The maximum number of elements that one assignment pads with nulls. It matches PostgreSQL's memory limit for an
-/// array under construction.
+/// The maximum number of JSON nulls that one assignment past the end of an array may add as padding. It matches
+/// PostgreSQL's memory limit for an array under construction.
 const MAX_PADDED_ELEMENTS: usize = 1 << 25;
 
 fn check_padding(elements: usize) -> PgResult<()> {

@@ -43,8 +43,8 @@ impl JsonbValue {
         Some(JsonbValue { stored_bytes: Some(bytes.into()), decoded: OnceLock::new() })
     }
 
-    /// Reserves the memory needed to decode a value that was just read. It is done now because decoding later cannot
-    /// return an error.
+    /// Reserves the memory needed to decode a value that was just read from a table. This is done in advance because
+    /// the decoding happens lazily, at a point where it cannot return an error.
     ///
     /// # Errors
     /// Fails if the memory limit does not allow it.
@@ -70,7 +70,8 @@ impl JsonbValue {
         }
     }
 
-    /// Appends the text form, for which a stored value need not be decoded.
+    /// Appends the text form. A value that was read from a table is printed directly from its stored bytes, without
+    /// decoding it.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         match self.root() {
             Some(root) => root.write_container(out).expect("the stored form was checked"),
@@ -78,7 +79,8 @@ impl JsonbValue {
         }
     }
 
-    /// Returns the memory used by the value's original form, stored or computed.
+    /// Returns the memory used by the value as it was created: its on-disk bytes if it was read from a table, and
+    /// otherwise its decoded tree.
     pub(crate) fn original_form_bytes(&self) -> usize {
         size_of::<Self>()
             + self.stored_bytes.as_ref().map_or_else(|| self.memory_bytes(), |bytes| bytes.len())
@@ -168,7 +170,8 @@ impl<'a> StoredEntry<'a> {
         Numeric::from_binary_fields(weight, sign, scale, digits).ok()
     }
 
-    /// Validates the entry, so that [`StoredEntry::decode`] will succeed and keys can be binary-searched.
+    /// Validates a stored `jsonb` entry, so that [`StoredEntry::decode`] will succeed and object keys can be
+    /// binary-searched.
     #[inline]
     fn validate(self, depth: usize) -> Option<()> {
         let is_sound = match self.kind {
@@ -312,8 +315,8 @@ impl<'a> Container<'a> {
         (bytes == self.data.len()).then_some(())
     }
 
-    /// Validates the keys and returns their total length. Keys are short, so their UTF-8 is checked as one text, and
-    /// they are compared without calling `memcmp`.
+    /// Validates an object's keys and returns their total length. For speed, since keys are short, their UTF-8 is
+    /// checked in one pass over all of them, and their order is checked without calling `memcmp`.
     fn validate_keys(&self, count: usize) -> Option<usize> {
         let (mut last, mut bytes): (Option<&[u8]>, _) = (None, 0);
         for key in self.entries_from(0).take(count) {

@@ -36,7 +36,8 @@ impl PathError {
         if error.is_transient() { PathError::Hard(error) } else { PathError::Suppressible(error) }
     }
 
-    /// Wraps an error from converting a value. It is suppressible if it is a soft input error.
+    /// Wraps an error from converting a value. The error may be suppressed if it only says that the input is not a
+    /// valid value of the type (a soft error).
     pub(crate) fn from_input_error(error: PgError) -> Self {
         if crate::io::is_soft_error(&error) { PathError::Suppressible(error) } else { PathError::Hard(error) }
     }
@@ -45,7 +46,7 @@ impl PathError {
 /// The source of the values of `$name` variables.
 #[derive(Clone, Copy)]
 pub(crate) enum Variables<'a> {
-    /// There are no variables, and every name evaluates to null.
+    /// No variables were passed, and every variable reference evaluates to null.
     None,
     /// Variables are the members of this object.
     Object(&'a Jsonb),
@@ -73,7 +74,7 @@ pub(crate) struct Evaluation<'a, 'c> {
     root: Item<'a>,
     /// The item that `@` refers to.
     current: Item<'a>,
-    /// The length of the array whose subscript is evaluated, for `last`.
+    /// The length of the array whose subscript is being evaluated. It gives the `jsonpath` keyword `last` its value.
     array_len: Option<usize>,
     next_object_id: i64,
     /// The current recursion depth.
@@ -171,7 +172,8 @@ impl<'a> Evaluation<'a, '_> {
         outcome
     }
 
-    /// Applies the first step to an item, or to its elements if it is an array and `unwrap` is set.
+    /// Applies the first of the path `steps` to an item. If the item is an array and `unwrap` is set, applies the step
+    /// to each element instead.
     fn execute_unwrapping(
         &mut self,
         steps: &[Step],
@@ -314,7 +316,8 @@ impl<'a> Evaluation<'a, '_> {
         }
     }
 
-    /// Raises a structural error, or yields no result if structural errors are being ignored.
+    /// Raises a SQL/JSON structural error (the path does not fit the document's structure), or yields no result if such
+    /// errors are being ignored.
     fn structural_error(&self, code: SqlState, message: &str) -> PathResult<bool> {
         if self.ignore_structural_errors { Ok(false) } else { suppressible_error(code, message) }
     }
@@ -360,7 +363,7 @@ impl<'a> Evaluation<'a, '_> {
         )
     }
 
-    /// Applies the steps to the values nested in a container at a range of depths.
+    /// Applies the remaining path steps to each value nested in a container whose depth is within `levels`.
     fn execute_on_descendants(
         &mut self,
         steps: &[Step],

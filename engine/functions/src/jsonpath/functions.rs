@@ -69,8 +69,8 @@ fn query_array<const TZ: bool>(ctx: &CallContext<'_>, args: &[Datum]) -> PgResul
     Jsonb::array(items.into_iter().map(copy_item).collect::<PgResult<_>>()?).map(Jsonb::into_datum)
 }
 
-/// Copies an item's value, checking for interrupts. Items can contain each other, so their copies can be far larger
-/// than the document.
+/// Copies an item's value, checking for interrupts. One result item can be nested in another, so copying them all can
+/// produce far more data than the document holds.
 fn copy_item(item: Item<'_>) -> PgResult<Jsonb> {
     crate::interrupts::check_if_large().map(|()| item.into_value())
 }

@@ -20,12 +20,13 @@ const BASE_OBJECT_ID_STRIDE: i64 = 10_000_000_000;
 #[derive(Clone, Debug)]
 pub(crate) struct Item<'a> {
     value: Cow<'a, Jsonb>,
-    /// The ID of the top-level value that contains this item: the root, the variables, or an object that the path
-    /// created.
+    /// The ID of the top-level value that contains this item. That value is the root document, the variables object, or
+    /// an object that the `jsonpath` expression created.
     base_object_id: i64,
     /// The item's byte offset in the stored form of the top-level value that contains it.
     offset: usize,
-    /// The date or time that the value represents, if any. The value itself is then its string form.
+    /// The date or time that the item represents, if any. In that case `value` holds the same date or time as a JSON
+    /// string.
     datetime: Option<Arc<DateTime>>,
 }
 
@@ -35,7 +36,7 @@ impl<'a> Item<'a> {
         Item { value: Cow::Borrowed(value), base_object_id, offset: 0, datetime: None }
     }
 
-    /// Returns an item for a value that the path computed.
+    /// Returns an item for a value that the `jsonpath` expression computed, rather than found in the document.
     pub(crate) fn from_computed_value(value: Jsonb) -> Self {
         Self::from_new_base_object(value, 0)
     }
@@ -144,7 +145,8 @@ fn child_value(value: &Jsonb, at: usize) -> Option<&Jsonb> {
     }
 }
 
-/// Returns the offset of a container's first value, after the header, the entries and the keys.
+/// Returns the offset of the first value in a stored `jsonb` array or object that begins at `start`. The values follow
+/// the header, the entry table and any keys.
 fn values_start(value: &Jsonb, start: usize) -> usize {
     match value {
         Jsonb::Object(members) => {
@@ -158,7 +160,8 @@ fn align_to_4(at: usize) -> usize {
     at.next_multiple_of(4)
 }
 
-/// Returns the offset of child number `part` in a container that starts at `start`.
+/// Returns the offset of the child at index `part` within the stored form of a `jsonb` array or object that begins at
+/// `start`.
 fn child_offset(container: &Jsonb, start: usize, part: usize) -> usize {
     let before = (0..part).filter_map(|at| child_value(container, at));
     align_to_4(before.fold(values_start(container, start), |at, value| end_offset(value, at)))
@@ -178,7 +181,8 @@ fn end_offset(value: &Jsonb, at: usize) -> usize {
     }
 }
 
-/// The size of PostgreSQL's stored `numeric`: length word, header of two or four bytes, digits.
+/// Returns the size that a `numeric` has when PostgreSQL stores it: the length word, a header of two or four bytes, and
+/// the digits.
 fn stored_numeric_bytes(number: &Numeric) -> usize {
     let is_short = number.dscale <= 63 && (-64..=63).contains(&number.weight);
     4 + if is_short { 2 } else { 4 } + 2 * number.digits.len()

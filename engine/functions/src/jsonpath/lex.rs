@@ -22,8 +22,8 @@ pub(crate) enum Token {
 #[derive(Clone, Debug)]
 pub(crate) struct Lexeme {
     pub(crate) token: Token,
-    /// The text shown in error messages. It is empty at the end of the input, and wherever PostgreSQL's scanner reports
-    /// the end of the input.
+    /// The token's text as shown in syntax errors. It is empty where PostgreSQL's message would say "at end of input",
+    /// which includes the actual end of the input.
     pub(crate) error_text: String,
 }
 
@@ -152,7 +152,7 @@ impl<'a> Lexer<'a> {
         Some(Lexeme { token: Token::Integer(error_text.clone()), error_text })
     }
 
-    /// Scans a number. Returns `None` if a longer word starts here.
+    /// Scans a number. Returns `None` if the text here is not a number, or is only the start of a longer word.
     fn scan_number(&mut self) -> PgResult<Option<Lexeme>> {
         if Behavior::ExtendedNumbers.is_on()
             && let Some(lexeme) = self.scan_prefixed_integer()

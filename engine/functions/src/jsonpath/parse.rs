@@ -140,8 +140,8 @@ impl Parser<'_> {
         Err(self.unexpected_token_error())
     }
 
-    /// Checks that an operand is a predicate or a value, as required. Called before the operator is consumed, so that a
-    /// syntax error points at it.
+    /// Checks that an operand is a predicate if `is_predicate` is true, and a value otherwise. Called before the
+    /// operator is consumed, so that a syntax error points at the operator.
     fn check_operand_kind(&self, operand: &ParsedExpr, is_predicate: bool) -> PgResult<()> {
         if operand.is_predicate == is_predicate { Ok(()) } else { Err(self.unexpected_token_error()) }
     }

@@ -80,8 +80,8 @@ impl<'a> Evaluation<'a, '_> {
         Ok(order.map(|order| ordering_satisfies(operator, order)))
     }
 
-    /// Combines a predicate's results for all pairs of items: it is true if it is true for any pair. In strict mode, an
-    /// unknown result for any pair makes the whole result unknown.
+    /// Combines a predicate's results for all pairs of operand items. The combined result is true if any pair's is. In
+    /// strict mode, an unknown result for any pair makes the combined result unknown.
     fn any_true(&self, truths: impl Iterator<Item = PathResult<TruthValue>>) -> PathResult<TruthValue> {
         let (mut holds, mut unknown) = (false, false);
         for truth in truths {
@@ -128,7 +128,7 @@ fn starts_with(whole: &Jsonb, initial: &Jsonb) -> TruthValue {
     }
 }
 
-/// Compares two scalars. Scalars of different kinds are comparable only if one is null.
+/// Compares two JSON scalars. Scalars of different kinds are comparable only if one of them is JSON `null`.
 fn compare(operator: BinaryOp, left: &Jsonb, right: &Jsonb) -> TruthValue {
     let order = match (left, right) {
         (Jsonb::Null, Jsonb::Null) => std::cmp::Ordering::Equal,

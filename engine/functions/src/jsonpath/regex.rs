@@ -1,4 +1,5 @@
-//! Regular expressions of `like_regex`: XQuery's flags in terms of PostgreSQL's expressions.
+//! Regular expressions for `like_regex` in `jsonpath`. Translates its XQuery flags to the options of PostgreSQL's
+//! regular expressions.
 
 use crate::jsonpath::RegexFlags;
 use crate::regex::parse::{Flags, Flavor};

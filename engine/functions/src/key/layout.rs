@@ -18,8 +18,8 @@ pub enum KeyLayout {
 }
 
 impl KeyLayout {
-    /// Returns the key layout for an operator class's type, if it has a known one. A collator's sort keys use
-    /// [`KeyLayout::Bytes`].
+    /// Returns the key layout for an operator class's input type, or `None` if no layout is known for it. Text with a
+    /// collator is indexed by its sort keys, which use [`KeyLayout::Bytes`].
     pub fn for_type(class_type: Oid, has_collator: bool) -> Option<KeyLayout> {
         Some(match class_type {
             types::BOOL | types::CHAR => KeyLayout::Fixed(1),

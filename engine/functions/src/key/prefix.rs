@@ -1,4 +1,5 @@
-//! Normalised keys for sorting: the first 127 bits of a row's key, which decide most comparisons. They are never stored.
+//! Normalised key prefixes for sorting: the first 127 bits of a row's sort key, which are enough to decide most
+//! comparisons. They are never stored on disk.
 
 use super::{encode_value, flip_sign_bit};
 use crate::collation::ValueOrder;
@@ -18,7 +19,8 @@ pub struct SortKeyPrefix {
 }
 
 impl SortKeyPrefix {
-    /// A prefix that carries no ordering information. It may be compared only with itself.
+    /// A sort key prefix that says nothing about the row's order. It may be compared only with other `UNKNOWN`
+    /// prefixes.
     pub const UNKNOWN: SortKeyPrefix = SortKeyPrefix { high_bits: 0, low_bits: TRUNCATED_BIT };
 
     /// Compares two rows by their prefixes. Returns `None` if the full values must be compared.
@@ -40,8 +42,8 @@ pub struct PrefixBuilder {
 }
 
 impl PrefixBuilder {
-    /// Appends a value that is ordered as by [`crate::compare::cmp`]. Once it returns false, nothing more may be
-    /// appended.
+    /// Appends a column value to the sort key prefix, in the order of [`crate::compare::cmp`]. Returns false if the
+    /// prefix is full or cannot represent the type. Nothing more may be appended after that.
     #[inline]
     pub fn push(&mut self, type_oid: Oid, value: &Datum, descending: bool, nulls_first: bool) -> bool {
         let has_room = self.append(u128::from(value.is_null() != nulls_first) << 127, 1);
@@ -52,7 +54,8 @@ impl PrefixBuilder {
         self.append(if descending { bits ^ !u128::MAX.unbounded_shr(count) } else { bits }, count)
     }
 
-    /// As [`PrefixBuilder::push`], for a value under a collator. Nothing more may be appended after it.
+    /// Like [`PrefixBuilder::push`], for a value that is ordered by a collator. It must be the last value appended to
+    /// the prefix.
     pub fn push_collated(&mut self, order: ValueOrder, value: &Datum, descending: bool, nulls_first: bool) {
         if self.append(u128::from(value.is_null() != nulls_first) << 127, 1)
             && let Datum::Text(text) = value
@@ -63,8 +66,8 @@ impl PrefixBuilder {
         }
     }
 
-    /// Returns the prefix. `is_whole` must be true only if all values of the key were appended and each `push` returned
-    /// true.
+    /// Returns the finished sort key prefix. `is_whole` says that the prefix holds the entire key: it may be true only
+    /// if every column value was pushed and each `push` returned true.
     #[inline]
     pub fn finish(self, is_whole: bool) -> SortKeyPrefix {
         SortKeyPrefix {
@@ -81,8 +84,8 @@ impl PrefixBuilder {
     }
 }
 
-/// Returns a value's key, left-aligned in 128 bits, and its length in bits. Whether the result is `None` depends only
-/// on the type.
+/// Returns a value's sort key, left-aligned in 128 bits, and the key's length in bits. Returns `None` for a type that
+/// has no such key, so all values of a type either have one or do not.
 #[inline]
 fn key_bits(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
     Some(match value {

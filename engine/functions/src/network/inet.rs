@@ -20,7 +20,8 @@ pub struct Inet {
     pub address: [u8; 16],
 }
 
-/// Address families in the binary form (PostgreSQL's `PGSQL_AF_INET` and `PGSQL_AF_INET6`).
+/// The codes for the IPv4 and IPv6 address families in the binary form (PostgreSQL's `PGSQL_AF_INET` and
+/// `PGSQL_AF_INET6`).
 const FAMILY_V4: u8 = 2;
 const FAMILY_V6: u8 = 3;
 

@@ -1,5 +1,5 @@
-//! Text forms of `inet` and `cidr` (PostgreSQL's `inet_net_pton.c`, `inet_net_ntop.c` and `inet_cidr_ntop.c`,
-//! which are the Internet Software Consortium's).
+//! Text forms of `inet` and `cidr`. Follows PostgreSQL's `inet_net_pton.c`, `inet_net_ntop.c` and `inet_cidr_ntop.c`,
+//! which come from the Internet Software Consortium.
 
 use crate::network::inet::Inet;
 

@@ -86,7 +86,8 @@ fn parse(text: &str) -> PgResult<Mac> {
     Ok(value)
 }
 
-/// Scans six hexadecimal numbers, each after optional whitespace. Only whitespace may follow them.
+/// Scans a MAC address in one notation: six hexadecimal numbers of up to `width` digits, separated by the strings in
+/// `between`. Whitespace may precede each number, and only whitespace may follow the last.
 fn scan_notation(text: &str, width: usize, between: &[&str; 5]) -> Option<[u32; 6]> {
     let mut rest = text;
     let mut numbers = [0; 6];

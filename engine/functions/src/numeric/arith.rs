@@ -28,7 +28,7 @@ impl Numeric {
         })
     }
 
-    /// `self - other`; equal infinities give NaN.
+    /// `self - other`. Subtracting an infinity from the infinity of the same sign gives NaN.
     ///
     /// # Errors
     /// `22003` when the result does not fit the storage format.
@@ -60,7 +60,7 @@ impl Numeric {
         })
     }
 
-    /// The result of dividing when an operand is not finite, or the error for a zero divisor.
+    /// Divides two numbers of which at least one is NaN or infinite. Dividing an infinity by zero is an error.
     fn divide_non_finite(&self, other: &Self) -> PgResult<Self> {
         if self.is_nan() || other.is_nan() {
             return Ok(Self::nan());
@@ -282,8 +282,8 @@ fn sub_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
     Numeric::from_parts(negative, a.weight, dscale, digits)
 }
 
-/// The first `count` base-10000 digits of `a / b`, where both are read as fractions with the
-/// point after their first digit. (D. Knuth, The Art of Computer Programming, 4.3.1, algorithm D.)
+/// Returns the first `count` base-10000 digits of `a / b`, where `a` and `b` are each read with the decimal point after
+/// their first digit. (D. Knuth, The Art of Computer Programming, 4.3.1, algorithm D.)
 fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
     /// With a divisor of at least this many digits, a division may take long enough to need interrupt checks.
     const INTERRUPT_CHECK_MIN_DIGITS: usize = 64;
@@ -340,7 +340,7 @@ fn multiply_digits(digits: impl Iterator<Item = i16>, len: usize, factor: i32) -
     out
 }
 
-/// Subtracts `factor * divisor` in place; true when the result would be negative.
+/// Subtracts `factor * divisor` from `rest` in place. Returns true if the result is negative.
 fn subtract_multiple(rest: &mut [i32], divisor: &[i32], factor: i32) -> bool {
     let mut borrow = 0;
     for at in (0..divisor.len()).rev() {

@@ -314,8 +314,8 @@ impl Numeric {
         })
     }
 
-    /// Decimal digits before the point, counted from the first that is not zero; negative for
-    /// small fractions.
+    /// Returns the number of decimal digits before the point, not counting leading zeros. For a fraction that has zeros
+    /// right after the point, the result is negative.
     fn integer_digit_count(&self) -> i32 {
         let first = self.digits.first().copied().unwrap_or(0);
         let leading = match first {

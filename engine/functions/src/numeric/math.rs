@@ -1,7 +1,8 @@
 //! Roots, exponentials, logarithms and powers of `numeric`.
 //!
 //! Each result has the scale that PostgreSQL chooses. It is computed with a few guard digits and then rounded, so it
-//! agrees with PostgreSQL's unless the exact value is within about 10^-8 units of a rounding boundary.
+//! agrees with PostgreSQL's unless the exact value is within about 10^-8 units in the last place of a rounding
+//! boundary.
 
 use crate::integer::ops::division_by_zero;
 use crate::numeric::{
@@ -15,10 +16,11 @@ use std::f64::consts::{LN_10, LOG10_2, LOG10_E};
 /// The number of extra digits kept in intermediate results.
 const GUARD_DIGITS: i32 = 10;
 
-/// The number of correct digits in a square root estimated with a double.
+/// The number of correct digits in a square root that is estimated with `f64` arithmetic.
 const SQRT_ESTIMATE_DIGITS: i32 = 11;
 
-/// For square roots of at least this many digits, iterating with multiplications is faster than with divisions.
+/// The number of result digits from which a square root is computed by iterating on its reciprocal. That method needs
+/// only multiplications, and at this size is faster than iterating with divisions.
 const RECIPROCAL_SQRT_MIN_DIGITS: i32 = 2000;
 
 /// The limit on the magnitude of the argument of `exp`. Beyond it, the result overflows or underflows to zero. It is
@@ -45,7 +47,7 @@ fn unit_in_last_place(scale: i32) -> Numeric {
     Numeric { kind: Kind::Positive, dscale: scale.max(0), weight, digits: Digits::from_slice(&[digit]) }
 }
 
-/// `log10` of a positive number, approximately, whatever its size.
+/// Returns the approximate `log10` of a positive number of any magnitude.
 fn approximate_log10(value: &Numeric) -> f64 {
     let mut mantissa = 0.0;
     let mut exponent = value.weight * DEC_DIGITS + DEC_DIGITS;
@@ -104,7 +106,8 @@ impl Numeric {
         Ok(root.rounded(scale))
     }
 
-    /// Refines an estimate of the square root, which is near `10^whole`, to `target` digits by Newton's iteration.
+    /// Refines `root`, an estimate of the square root, to `target` correct digits by Newton's iteration. The square
+    /// root is about `10^whole`.
     fn refine_sqrt_by_division(&self, mut root: Self, whole: i32, target: i32) -> PgResult<Self> {
         let mut correct = SQRT_ESTIMATE_DIGITS;
         loop {
@@ -208,7 +211,8 @@ impl Numeric {
         Ok(self.clone())
     }
 
-    /// The power of ten of the logarithm's first digit, estimated; 0 for invalid arguments.
+    /// Estimates the decimal exponent of the first digit of this number's natural logarithm. Returns 0 if the number is
+    /// not positive and finite.
     fn estimate_ln_weight(&self) -> i32 {
         if self.kind != Kind::Positive || self.digits.is_empty() {
             return 0;

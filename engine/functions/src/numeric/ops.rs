@@ -84,7 +84,8 @@ pub(crate) fn floor(a: &Numeric) -> Numeric {
     }
 }
 
-/// Clamps a rounding scale. Scales outside this range make no difference to any number that can be stored.
+/// Clamps a rounding scale to the range that matters. Any scale beyond that range rounds every storable number as the
+/// nearest limit does.
 fn clamp_scale(scale: i32) -> i32 {
     scale.clamp(-(MAX_WEIGHT + 1) * DEC_DIGITS - 1, MAX_STORED_SCALE)
 }
@@ -154,7 +155,7 @@ fn lcm(a: &Numeric, b: &Numeric) -> PgResult<Numeric> {
     b.mul_finite(&quotient).abs().with_dscale(dscale).check_limits()
 }
 
-/// The largest factorial that fits the storage format.
+/// The largest number whose factorial fits in the storage format of `numeric`.
 const MAX_FACTORIAL: i64 = 32_177;
 
 fn factorial(ctx: &CallContext<'_>, n: i64) -> PgResult<Numeric> {

@@ -59,8 +59,8 @@ fn random_numeric(ctx: &CallContext<'_>, min: &Numeric, max: &Numeric) -> PgResu
     min.plus(&offset)
 }
 
-/// Draws a candidate for rejection sampling: a number with the scale of `width` whose leading digits are at most those
-/// of `width`.
+/// Draws a random number for rejection sampling below `width`. It has the same scale as `width`, and its leading digits
+/// are at most those of `width`, but it may still exceed `width`.
 fn draw_candidate(prng: &mut Prng, width: &Numeric) -> Numeric {
     let base = BASE as u64;
     let unused_decimals = (-width.dscale).rem_euclid(DEC_DIGITS);

@@ -141,8 +141,8 @@ pub(crate) fn multirange_from_spans(type_oid: Oid, order: ValueOrder, spans: Vec
     Datum::Multirange(RangeValue::new(type_oid, order, normalize_spans(spans, order)).into())
 }
 
-/// Calls `take` with each range literal in a multirange literal, skipping `empty`. An error in a range is therefore
-/// reported before any syntax error after it.
+/// Calls `take` with each range literal in a multirange literal as it is scanned, skipping `empty`. An error from
+/// `take` is therefore reported before any syntax error later in the text.
 fn for_each_range_literal(text: &str, take: &mut dyn FnMut(&str) -> PgResult<()>) -> PgResult<()> {
     let fail = |detail: &str| Err(malformed_literal_error("multirange", text, detail));
     let skip = |text: &'_ str| text.len() - text.trim_start_matches(is_c_space).len();

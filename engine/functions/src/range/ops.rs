@@ -259,8 +259,8 @@ fn multirange_minus(a: &RangeValue, b: &RangeValue) -> Datum {
     Datum::Multirange(a.with_spans(difference(&a.spans, &b.spans, a.bound_order())).into())
 }
 
-/// The built-in `rngcanonical` functions. They return their argument, because values are made canonical when they are
-/// constructed.
+/// Implements all built-in `rngcanonical` functions. It returns its argument unchanged, because ranges are made
+/// canonical when they are constructed.
 fn canonical(value: &Datum) -> Datum {
     value.clone()
 }

@@ -17,7 +17,8 @@ fn invalid_parameter(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-/// Options of a function call: the expression's flags, and `g`.
+/// The options of a call of a `regexp_*` function: the regular expression's flags, and whether `g` (all matches) was
+/// given.
 struct Options {
     flags: Flags,
     is_global: bool,
@@ -40,7 +41,7 @@ fn parse_options(text: &str) -> PgResult<Options> {
     Ok(options)
 }
 
-/// Parses the options of a function that does not support `g`.
+/// Parses the flags argument of a `regexp_*` function that does not support the `g` (global) flag.
 fn options_without_global(text: &str, function: &str) -> PgResult<Flags> {
     let options = parse_options(text)?;
     if options.is_global {

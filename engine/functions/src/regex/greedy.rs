@@ -28,14 +28,15 @@ enum Step {
         min: usize,
         max: usize,
     },
-    /// Makes this many following steps optional: they are skipped if they do not match.
+    /// Makes the next steps optional as a group: they are skipped if they do not match. The field is the number of
+    /// those steps.
     Optional(usize),
     OpenGroup(usize),
     CloseGroup(usize),
 }
 
 struct CharSet {
-    /// Membership by byte value; false for non-ASCII bytes.
+    /// Whether each ASCII character is in the set, indexed by its byte. The entries for non-ASCII bytes are false.
     ascii_members: [bool; 256],
     class: ClassUnicode,
 }
@@ -71,7 +72,8 @@ impl CharSet {
 }
 
 impl GreedyMatcher {
-    /// Compiles an expression, or returns `None` if it is not a simple sequence.
+    /// Compiles a regular expression for the greedy fast path. Returns `None` unless it is a sequence of simple, greedy
+    /// parts, each with at most one step of variable length.
     pub(super) fn new(tree: &Tree) -> Option<GreedyMatcher> {
         let mut greedy = GreedyMatcher { steps: Vec::new(), group_count: tree.groups.len() };
         let parts = match &tree.nodes[tree.root] {
@@ -82,7 +84,8 @@ impl GreedyMatcher {
         parts.iter().all(|part| matches!(greedy.add_steps(tree, *part), Some(0 | 1))).then_some(greedy)
     }
 
-    /// Adds a node's steps, and returns how many of them have a variable length.
+    /// Adds the matcher steps for a syntax tree node, and returns how many of them match a variable number of
+    /// characters. Returns `None` if the greedy matcher cannot handle the node.
     fn add_steps(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
         if self.steps.len() > MAX_STEPS || tree.greediness(id) == Greediness::NonGreedy {
             return None;
@@ -111,7 +114,8 @@ impl GreedyMatcher {
         Some(choices)
     }
 
-    /// Adds an optional node. It must have a fixed, nonzero length.
+    /// Adds the matcher steps for a syntax tree node that may match once or not at all. Returns `None` unless the node
+    /// has a fixed, nonzero length.
     fn add_optional(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
         let at = self.steps.len();
         self.steps.push(Step::Optional(0));
@@ -121,7 +125,8 @@ impl GreedyMatcher {
         (has_one_length && takes_any).then_some(1)
     }
 
-    /// Returns the match for exactly the range `whole`, if the fast path finds it.
+    /// Finds the capture groups of a match that covers exactly the range `whole`. Returns `None` if this greedy matcher
+    /// does not find such a match.
     pub(super) fn dissect(&self, text: &str, whole: Range<usize>) -> Option<Match> {
         let mut groups = vec![None; self.group_count];
         (run_steps(&self.steps, text, whole.clone(), &mut groups)? == whole.end)
@@ -129,7 +134,8 @@ impl GreedyMatcher {
     }
 }
 
-/// Runs the steps over a range of the text, and returns the offset at which they end.
+/// Runs the greedy matcher's steps over a range of the text. Returns the offset at which the match ends, or `None` if
+/// they do not match.
 fn run_steps(
     mut steps: &[Step],
     text: &str,

@@ -1,5 +1,5 @@
-//! A search that can be cancelled. The search in `regex-automata` always runs to completion, in time proportional to
-//! the text's length times the expression's size at worst.
+//! A regular expression search that can be cancelled. The search in the `regex-automata` crate cannot be, and at worst
+//! takes time proportional to the text's length times the expression's size.
 
 use super::{MAX_AUTOMATON_BYTES, too_complex_error};
 use redoubt_error::PgResult;
@@ -9,10 +9,12 @@ use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::{Anchored, Input, MatchKind};
 use regex_syntax::hir::Hir;
 
-/// Interrupts are checked once per this many bytes. One byte may require a pass over the whole automaton.
+/// Interrupts are checked once per this many bytes of text. The number is small because one byte may require a pass
+/// over the whole automaton.
 pub(super) const BYTES_PER_INTERRUPT_CHECK: usize = 64;
 
-/// Finds the leftmost match byte by byte: forward to its end, and from there back to its start.
+/// An interruptible search for the leftmost match. It scans byte by byte, forward to find the match's end, and then
+/// backward from there to find its start.
 pub(super) struct InterruptibleSearch {
     forward: DfaScanner,
     backward: DfaScanner,

@@ -12,21 +12,22 @@ use std::cell::RefCell;
 use std::hash::BuildHasher;
 use std::rc::Rc;
 
-/// Parsing a pattern longer than this checks for interrupts.
+/// The pattern length above which the parser checks for interrupts.
 pub(crate) const LONG_PATTERN_BYTES: usize = 64 << 10;
 
-/// The maximum number of large patterns that a statement caches.
+/// The maximum number of large regular expressions that one statement keeps compiled.
 const MAX_STATEMENT_PATTERNS: usize = MAX_CACHED_REGEXES;
 
-/// A statement's cache of large patterns that it has had to compile twice. The thread's cache holds only a few large
-/// patterns, because it outlives statements.
+/// A per-statement cache of large regular expressions that the statement has had to compile twice. It supplements the
+/// per-thread cache, which outlives statements and therefore holds only a few large ones.
 #[derive(Default)]
 struct StatementPatterns {
     seen_hashes: FxHashSet<u64>,
     compiled: Vec<(String, Flags, Rc<Regex>)>,
 }
 
-/// Compiles a pattern that is not in the thread's cache, or takes it from the statement's cache.
+/// Returns a compiled pattern from the statement's cache, or else compiles it. Called for patterns that are not in the
+/// thread's cache.
 pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc<Regex>> {
     let shared = cached_for_statement::<RefCell<StatementPatterns>>(env);
     let mut recurring = shared.borrow_mut();

@@ -48,7 +48,7 @@ impl Flags {
         is_expanded_syntax: false,
     };
 
-    /// Applies an option letter; false when there is no such option.
+    /// Applies a regular expression option letter to the flags. Returns false if there is no such option.
     pub(crate) fn apply_option(&mut self, option: char) -> bool {
         match option {
             'b' => self.flavor = Flavor::Basic,
@@ -105,7 +105,7 @@ pub(crate) enum Escape {
     BackReference(usize),
 }
 
-/// Parses an expression with its options and prefixes.
+/// Parses a regular expression, including any leading `***` prefix and embedded options.
 ///
 /// # Errors
 /// `2201B` for malformed expressions.
@@ -160,7 +160,7 @@ impl Parser {
         self.flags.flavor == Flavor::Advanced
     }
 
-    /// Parses the prefixes `***:` and `***=`, and embedded options.
+    /// Parses what may begin a pattern: the prefix `***:` or `***=`, and embedded options such as `(?i)`.
     fn parse_prefixes(&mut self) -> PgResult<()> {
         if self.flags.flavor == Flavor::Literal {
             return Ok(());
@@ -278,7 +278,8 @@ impl Parser {
         })
     }
 
-    /// Parses an atom with its optional quantifier, or a constraint, which cannot have one.
+    /// Parses an atom with its optional quantifier, or a zero-width constraint such as `^`, which cannot have a
+    /// quantifier.
     fn parse_quantified_atom(&mut self, c: char, in_lookaround: bool) -> PgResult<Option<NodeId>> {
         let look = |parser: &mut Self, look| Ok(Some(parser.tree.push(Node::Assertion(look))));
         let atom = match c {
@@ -403,7 +404,8 @@ impl Parser {
         Ok(GroupKind::Lookaround(self.tree.push(Node::Lookaround { node, is_lookbehind, negated })))
     }
 
-    /// Whether the opening brace that was just consumed starts a bound, which it does if a digit follows.
+    /// Whether the opening brace that was just consumed starts a repeat count such as `{2,5}`. It does if a digit
+    /// follows.
     fn starts_bound(&mut self) -> bool {
         let mut at = self.position;
         if self.flags.is_expanded_syntax {
@@ -455,8 +457,8 @@ impl Parser {
         }
     }
 
-    /// Parses the rest of a bound: `m}`, `m,}` or `m,n}`. The flag is false for `m}`, which keeps its operand's
-    /// greediness.
+    /// Parses a repeat count after its opening brace: `m}`, `m,}` or `m,n}`. Returns the minimum, the maximum, and
+    /// whether the quantifier has a greediness of its own. `{m}` has none, and keeps that of its operand.
     pub(crate) fn parse_repeat_bound(&mut self) -> PgResult<(u32, Option<u32>, bool)> {
         let min = self.parse_repeat_count()?;
         self.skip_bound_spaces();

@@ -7,7 +7,8 @@ use crate::regex::syntax_tree::{Node, NodeId, Tree};
 use crate::text::unicode::CtypeRules;
 use regex_syntax::hir::{ClassUnicode, Look};
 
-/// Consecutive alternations are expanded into at most this many combinations. Each costs an index search.
+/// The maximum number of combinations that consecutive alternations, as in `(a|b)(c|d)`, are expanded into. Each
+/// combination costs an index search.
 const MAX_ALTERNATIVE_COMBINATIONS: usize = 16;
 /// When literal strings are extracted from a regular expression, a character class larger than this is treated as a
 /// wildcard. The limit is below the size of `\s`, `\d` and `\w`, whose members depend on the locale.
@@ -51,8 +52,8 @@ struct LiteralExtractor<'t> {
 }
 
 impl LiteralExtractor<'_> {
-    /// Returns the literal patterns that describe exactly the text that a node matches, or `None` if the work limit is
-    /// exceeded.
+    /// Returns the literal patterns for the whole text that a syntax tree node matches, with no wildcards added before
+    /// or after it. Returns `None` if the work limit is exceeded.
     fn node_patterns(&mut self, id: NodeId) -> Option<Vec<LiteralPattern>> {
         let tree = self.tree;
         match &tree.nodes[id] {

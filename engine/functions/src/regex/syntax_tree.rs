@@ -26,8 +26,8 @@ pub(crate) enum Node {
     Class(ClassUnicode),
     /// A zero-width condition that a DFA can check.
     Assertion(Look),
-    /// A word boundary test that recognizes Unicode letters, given whether there is a word character before and after
-    /// the position. A DFA cannot check it.
+    /// A word boundary assertion that recognizes Unicode letters. The function is told whether a word character
+    /// precedes and whether one follows the position, and returns whether the assertion holds. A DFA cannot check it.
     WordBoundary(fn(bool, bool) -> bool),
     /// Lookahead or lookbehind for another expression.
     Lookaround {
@@ -53,13 +53,14 @@ pub(crate) enum Node {
     },
 }
 
-/// Precomputed properties of a node. They are needed each time the capture groups of a match are searched for.
+/// Properties of a syntax tree node. They are precomputed because every search for a match's capture groups needs them.
 #[derive(Clone, Copy, Debug)]
 struct NodeProperties {
     greediness: Greediness,
     is_exact_as_dfa: bool,
     has_groups: bool,
-    /// The number of nodes in the subtree; `height` is its depth. A back reference counts as a copy of its group.
+    /// The number of nodes in the subtree. Here and in `height`, the subtree's depth, a back reference counts as a copy
+    /// of the group that it refers to.
     node_count: usize,
     height: usize,
 }
@@ -73,9 +74,9 @@ pub(crate) struct Tree {
     pub(crate) root: NodeId,
     /// The node of each group, starting with group 1.
     pub(crate) groups: Vec<NodeId>,
-    /// The case rules that back references use, if the expression ignores case.
+    /// The case mapping rules with which back references are compared. `None` unless the expression ignores case.
     pub(crate) ignore_case_rules: Option<CtypeRules>,
-    /// The rules for word characters, if they include non-ASCII letters.
+    /// The locale rules that decide which characters are word characters. `None` if only ASCII letters count.
     pub(crate) word_char_rules: Option<CtypeRules>,
 }
 
@@ -103,8 +104,8 @@ impl Tree {
         }
     }
 
-    /// Returns a node's greediness. A sequence has that of its first part with a preference, and an alternation is
-    /// always greedy.
+    /// Returns a node's greediness. A concatenation takes it from the first of its parts that is either greedy or
+    /// non-greedy, and an alternation is always greedy.
     pub(crate) fn greediness(&self, id: NodeId) -> Greediness {
         self.properties[id].greediness
     }

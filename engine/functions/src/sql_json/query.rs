@@ -201,7 +201,7 @@ impl PreparedClause<'_> {
         })
     }
 
-    /// Checks the result of a conversion against the domain's constraints, if the result type is a domain.
+    /// Checks a converted value against the domain's constraints, if the result type is a domain.
     fn check_result(&self, value: PgResult<Datum>) -> PathResult<Datum> {
         let value = value.map_err(PathError::from_input_error)?;
         if *self.arg_types.result_type_null != self.base_type {

@@ -26,8 +26,8 @@ impl Encoding {
     const MULE_INTERNAL: Encoding = Encoding(7);
     const BIG5: Encoding = Encoding(36);
     const SHIFT_JIS_2004: Encoding = Encoding(41);
-    /// Shift JIS. It has the lowest number among the encodings in which the second byte of a character may look like
-    /// ASCII.
+    /// Shift JIS. Some encodings have multibyte characters whose second byte may look like ASCII, and this one has the
+    /// lowest encoding number among them.
     const SJIS: Encoding = Encoding(35);
 
     /// Looks up an encoding by name or alias, ignoring case and punctuation.
@@ -71,7 +71,7 @@ impl Encoding {
         self != Encoding::UTF8 && self != Encoding::SQL_ASCII
     }
 
-    /// Whether a byte that looks like ASCII may be a part of another character.
+    /// Whether, in this encoding, a byte that looks like ASCII may be part of a multibyte character.
     pub fn embeds_ascii(self) -> bool {
         self.0 >= Encoding::SJIS.0
     }

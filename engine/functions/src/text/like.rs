@@ -6,10 +6,11 @@ use crate::collation::search::search_collator;
 use crate::collation::{Collation, check_deterministic};
 use redoubt_error::{PgError, PgResult, code};
 
-/// With a pattern up to this length, matching is about as fast as scanning the text, so it needs no interrupt checks.
+/// The maximum length of a pattern that is matched without interrupt checks. With such a short pattern, matching is
+/// about as fast as scanning the text.
 const SHORT_PATTERN_BYTES: usize = 32;
 
-/// The result of matching a text against the rest of a pattern.
+/// The result of matching a text against the rest of a LIKE pattern.
 enum MatchResult<'a> {
     Match,
     /// The text matched the pattern up to a `%`. The fields are the remaining text and the pattern after the `%`. An
@@ -17,7 +18,7 @@ enum MatchResult<'a> {
     ReachedPercent(&'a [u8], &'a [u8]),
     /// There is no match at this position, but there may be one at a later position.
     Mismatch,
-    /// The text ended too early, so no later position can match either.
+    /// The text ended before the pattern did, so matching from a later position in the text cannot succeed either.
     TextTooShort,
 }
 
@@ -129,7 +130,7 @@ fn match_pattern(text: &[u8], pattern: &[u8], fold_case: bool, is_utf8: bool) ->
     Ok(matches!(outcome, MatchResult::Match))
 }
 
-/// `LIKE` on strings; a backslash escapes.
+/// Evaluates `LIKE` on strings, with the backslash as the escape character.
 ///
 /// # Errors
 /// `22025` when the pattern ends with the escape character.

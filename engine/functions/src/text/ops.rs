@@ -13,7 +13,8 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Compares bytes like C's `memcmp`, whose result PostgreSQL's comparison support functions return.
+/// Compares bytes like C's `memcmp`, returning the difference of the first unequal bytes. PostgreSQL's comparison
+/// support functions return that value, not only its sign.
 fn byte_difference(a: &[u8], b: &[u8]) -> i32 {
     match a.iter().zip(b).find(|(x, y)| x != y) {
         Some((x, y)) => i32::from(*x) - i32::from(*y),
@@ -98,7 +99,7 @@ fn concat(a: &str, b: &str) -> PgResult<Arc<str>> {
     Ok(joined.into())
 }
 
-/// Byte offset of the character with this index, or the end.
+/// Returns the byte offset of the character at this index, or the text's length if there is no such character.
 fn char_offset(text: &str, index: usize) -> usize {
     if index == 0 {
         return 0;
@@ -402,7 +403,7 @@ fn to_hex64(value: i64) -> String {
     format!("{value:x}")
 }
 
-/// `name || oid`: the name is truncated so that the whole OID fits.
+/// Implements `nameconcatoid`, which returns `name_oid`. The name is truncated so that the whole OID fits in a `name`.
 fn name_concat_oid(name: &str, oid: crate::args::OidArg) -> String {
     let suffix = format!("_{}", oid.0);
     let kept = &name[..name.floor_char_boundary((NAME_MAX_BYTES - suffix.len()).min(name.len()))];
@@ -438,7 +439,7 @@ fn num_nonnulls(ctx: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
     count_nulls(ctx, args, false)
 }
 
-/// Returns a value's text form, for functions that take `any`.
+/// Returns a value's text form, for SQL functions that accept arguments of any type.
 ///
 /// # Errors
 /// Fails if the type's output function fails.

@@ -1,5 +1,5 @@
-//! Text search dictionaries, which convert a token to lexemes. A dictionary is built from its template's symbol and its
-//! options, and is cached with the catalogs.
+//! Text search dictionaries, which convert a token to lexemes. A dictionary is built from its options and the symbol of
+//! its template's `lexize` function, and is kept in the catalog cache.
 
 use super::files;
 use super::ispell::Ispell;
@@ -15,7 +15,7 @@ use smallvec::{SmallVec, smallvec};
 
 /// The built-in stop word lists, one per paragraph. The first word of each paragraph is the list's name.
 const STOP_WORDS: &str = include_str!("stop_words.txt");
-/// Tokens longer than this are not words of any language, and are not stemmed.
+/// The maximum length of a token that is stemmed. Longer tokens are not words of any language.
 const MAX_STEMMED_BYTES: usize = 1000;
 
 /// A text search dictionary, ready for use.
@@ -66,13 +66,13 @@ pub(super) enum LexizeResult {
     Known(WordLexemes),
     /// The token is replaced by this text, which is passed on to the following dictionaries.
     Filtered(String),
-    /// These words replace the token and the given number of following tokens.
+    /// The token starts a phrase. These words replace the token and the given number of tokens after it.
     Phrase(Vec<WordLexemes>, usize),
 }
 
 impl TsDictionary {
-    /// Creates a dictionary. `lexize` is the `prosrc` of the template's `tmpllexize`, and `other` loads another
-    /// dictionary by name.
+    /// Creates a dictionary. `lexize` identifies its template, by the `prosrc` of the template's `tmpllexize` function.
+    /// `other` loads another dictionary by name.
     ///
     /// # Errors
     /// `22023` for invalid options, `F0000` for missing or malformed files.
@@ -140,8 +140,8 @@ impl TsDictionary {
         Ok(TsDictionary { template, stop_words: load_stop_words(stop_list.unwrap_or(""))? })
     }
 
-    /// Looks a token up. `following` yields the words that could form a phrase with it, each with its distance in
-    /// tokens.
+    /// Looks up a token in the dictionary. `following` yields the later words that could form a phrase with the token,
+    /// each with its distance from it in tokens.
     pub(super) fn lexize<'t>(
         &self,
         ctx: &CallContext<'_>,
@@ -216,7 +216,8 @@ pub(super) fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message.into())
 }
 
-/// The values of a template's options, each of which may be given once.
+/// Returns the values of a dictionary template's options, in the order of `names`. Fails if an option is unknown or is
+/// given more than once.
 fn option_values<'o, const N: usize>(
     options: &'o [TsOption],
     template: &str,

@@ -15,8 +15,8 @@ const INCLUDE_NUMBERS: u8 = 2;
 const INCLUDE_BOOLEANS: u8 = 4;
 const INCLUDE_KEYS: u8 = 8;
 
-/// Returns the JSON argument as text. The text of a `jsonb` lists its members in their stored order, so both types can
-/// be processed as text.
+/// Returns a `json` or `jsonb` argument as text. Both types can then be processed alike, because the text of a `jsonb`
+/// lists its members in their stored order.
 fn json_arg_text(args: &[Datum]) -> PgResult<Cow<'_, str>> {
     Ok(match arg(args, 1)? {
         &Datum::Jsonb(_) => arg::<&Jsonb>(args, 1)?.to_text().into(),
@@ -24,7 +24,7 @@ fn json_arg_text(args: &[Datum]) -> PgResult<Cow<'_, str>> {
     })
 }
 
-/// Converts a filter argument to flags for the kinds of JSON values to include.
+/// Parses the `filter` argument of `json_to_tsvector` into bit flags for the kinds of JSON values to include.
 fn parse_filter(filter: &Jsonb) -> PgResult<u8> {
     const FILTER_VALUES_HINT: &str =
         "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";

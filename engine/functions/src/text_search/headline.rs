@@ -52,8 +52,8 @@ struct HeadlineToken<'a> {
 }
 
 impl HeadlineToken<'_> {
-    /// Whether the token is a URL or a hyphenated word. The parts of such a token follow it, and are shown instead of
-    /// it.
+    /// Whether the token is a URL or a hyphenated word. The parser follows such a token with separate tokens for its
+    /// parts, and the headline shows those instead of the whole.
     fn is_compound(&self) -> bool {
         matches!(self.kind, Kind::Url | Kind::AsciiHyphenated | Kind::Hyphenated | Kind::NumHyphenated)
     }

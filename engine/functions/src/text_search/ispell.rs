@@ -91,8 +91,8 @@ impl Ispell {
         }
     }
 
-    /// Returns the ways to split the rest of a compound word. `done` memoizes the results for shorter suffixes, by
-    /// length.
+    /// Returns the ways to split `rest`, the remaining part of a compound word, into stems. `done` memoizes the results
+    /// for shorter remainders, keyed by their length.
     #[recursive::recursive]
     fn compound_splits<'s>(
         &'s self,

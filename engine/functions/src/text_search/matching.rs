@@ -190,7 +190,7 @@ fn merge(
     }
 }
 
-/// Builds a result from a list of positions. An empty list that is not negated means no match.
+/// Builds a phrase match result from a list of positions. An empty list means no match, unless `negated` is set.
 fn match_at_positions(positions: Vec<i32>, negated: bool, width: i32) -> PhraseMatch {
     if positions.is_empty() && !negated {
         PhraseMatch::No
@@ -239,7 +239,8 @@ pub(super) fn match_in_phrase(document: &impl Document, node: &Node) -> PhraseMa
     }
 }
 
-/// Returns the offsets that align two operands' positions with the end of the wider one, and the resulting width.
+/// Returns the offsets to add to the left and right operands' match positions so that both line up with the end of the
+/// wider match, and the width of the combined match.
 fn alignment_offsets(left: &MatchPositions, right: &MatchPositions) -> (i32, i32, i32) {
     let width = left.width.max(right.width);
     (width - left.width, width - right.width, width)

@@ -1,4 +1,5 @@
-//! A box for the children of trees that may be too deep to clone or drop on the normal stack.
+//! A `Box` for the child nodes of trees that may be so deep that cloning or dropping them recursively would overflow
+//! the stack.
 
 /// A box whose `Clone` and `Drop` grow the stack as needed. It is empty only while it is being dropped or consumed.
 #[derive(Debug)]

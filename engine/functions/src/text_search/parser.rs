@@ -62,7 +62,7 @@ pub(crate) struct Tokenizer<'a> {
     text: &'a str,
     ctype_rules: CtypeRules,
     offset: usize,
-    /// The remaining parts of the URL that was returned last.
+    /// The tokens for the parts of the URL that was just returned, which are still to be returned.
     pending_url_parts: VecDeque<TokenMatch>,
     in_hyphenated_word: bool,
     /// Whether the parser is inside a `script` or `style` element, where everything except tags is a blank token.
@@ -181,7 +181,7 @@ impl<'a> Tokenizer<'a> {
         Some(self.classify_word(end, [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]))
     }
 
-    /// Returns the end of the hyphenated word part at `start`. Digits alone do not count as a part.
+    /// Returns the end of the part of a hyphenated word that begins at `start`. Digits alone do not count as a part.
     fn part_end(&self, start: usize) -> Option<usize> {
         self.char_at(start).filter(|c| self.is_alphanumeric(*c))?;
         Some(self.end_of_run(start, |c| self.can_continue_word(c)))

@@ -33,7 +33,7 @@ mod method {
     pub(super) const DIVIDE_BY_RANK_PLUS_ONE: i32 = 32;
 }
 
-/// Reads the weights array argument. A negative entry selects the default weight.
+/// Reads the `weights` argument of `ts_rank`. A negative entry selects the default weight.
 fn weights_of(array: &ArrayValue) -> PgResult<[f32; 4]> {
     let wrong = |message: &str| Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message));
     if array.dims.len() != 1 {
@@ -98,7 +98,7 @@ fn rank_and_query(weights: &[f32; 4], vector: &TsVector, node: &Node) -> PgResul
     if words.len() < 2 {
         return rank_or_query(weights, vector, node);
     }
-    /// The position assumed for a word without positions, far from all others.
+    /// The position assumed for a word that has no recorded positions. It is far from all real positions.
     const FALLBACK_POSITIONS: [Position; 1] = [Position { word_number: MAX_POSITION, weight: 0 }];
     let weight = |position: &Position| weights[usize::from(position.weight)];
     let mut result = -1.0_f32;
@@ -203,9 +203,10 @@ struct QueryHit {
     word_indexes: Vec<usize>,
 }
 
-/// The query words that occur in a range of the text, with their positions.
+/// A candidate cover for `ts_rank_cd`: the query words that occur in a range of the text, with their positions.
 struct CoverCandidate<'q> {
-    /// The query words with their indexes, sorted by memory address for binary search.
+    /// The query's words, each with its index in `positions_by_word`. They are sorted by memory address, for binary
+    /// search.
     words: Vec<(&'q QueryWord, usize)>,
     /// For each query word, the positions at which it occurs in the range, in no particular order.
     positions_by_word: Vec<Vec<i32>>,
@@ -272,12 +273,13 @@ fn find_query_hits(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Quer
 struct Cover {
     first_hit: usize,
     last_hit: usize,
-    /// The index of the query hit at which the search for the next matching range starts.
+    /// The index, among the occurrences of query words in the text, at which the search for the next matching range
+    /// starts.
     next_search_start: usize,
 }
 
-/// Finds the first minimal range of text that satisfies the query (a cover), starting at or after the query hit with
-/// index `start`.
+/// Finds the first minimal range of text that satisfies the query (a cover). The search begins at index `start` in the
+/// list of query word occurrences.
 fn next_cover(
     entries: &[QueryHit],
     node: &Node,

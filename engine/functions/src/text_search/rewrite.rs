@@ -9,12 +9,13 @@ use crate::{CallContext, io, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::{Ordering, Reverse};
 
-/// The maximum number of words and operators in a rewritten query. Each rule may multiply their number.
+/// The maximum number of words and operators in a query that `ts_rewrite` produces. A limit is needed because each rule
+/// may multiply their number.
 const MAX_NODES: usize = 1 << 20;
 /// The maximum tree height of a query that is rewritten.
 const MAX_HEIGHT: usize = 10_000;
 
-/// A query tree with n-ary operators, whose operands are listed from right to left.
+/// A `tsquery` tree in which an operator may have any number of operands. The operands are listed from right to left.
 enum NaryQuery {
     Word(QueryWord),
     /// An operator and its operands. An operator of `None` means negation (`!`).
@@ -47,7 +48,7 @@ impl NaryQuery {
         }
     }
 
-    /// Returns an upper bound on the height of the equivalent [`Node`].
+    /// Returns an upper bound on the height of this query once it is converted back to a binary tree of [`Node`]s.
     #[recursive::recursive]
     fn height(&self) -> usize {
         let NaryQuery::Operator(_, operands) = self else { return 0 };
@@ -124,8 +125,8 @@ impl RewriteRule<'_> {
         Ok(self.substitute.0.as_ref().map(NaryQuery::from_node))
     }
 
-    /// Applies the rule to a subquery. Substituted parts are not searched again, and an operator is removed when its
-    /// last operand is.
+    /// Applies the rewrite rule to a subquery. Substituted parts are not searched again. An operator is removed if all
+    /// of its operands are removed.
     #[recursive::recursive]
     fn apply(&mut self, term: NaryQuery) -> PgResult<Option<NaryQuery>> {
         if term.compare(&self.target).is_eq() {

@@ -9,9 +9,9 @@ use rustc_hash::FxHashMap;
 
 pub(super) struct Thesaurus {
     subdictionary: TsDictionary,
-    /// A trie of the sample phrases, rooted at node 0. The empty lexeme matches any stop word.
+    /// A trie of the phrases that the thesaurus replaces, rooted at node 0. The empty lexeme matches any stop word.
     trie_edges: FxHashMap<(usize, String), usize>,
-    /// The substitute phrases, keyed by the trie node at which their sample ends.
+    /// The replacement phrases. Each is keyed by the trie node at which the phrase that it replaces ends.
     substitutes: FxHashMap<usize, Vec<WordLexemes>>,
 }
 
@@ -80,7 +80,8 @@ impl Thesaurus {
     }
 }
 
-/// Returns the trie keys for a word's lexemes, one for each variant.
+/// Returns the thesaurus trie keys for a word: one for each alternative analysis of the word, made of that analysis's
+/// lexemes.
 fn trie_keys(forms: &[WordLexeme]) -> Vec<String> {
     let joined =
         |reading: &[WordLexeme]| Vec::from_iter(reading.iter().map(|form| form.text.as_str())).join(" ");

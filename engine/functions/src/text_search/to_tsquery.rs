@@ -29,8 +29,8 @@ impl QueryWithStopWords {
     }
 }
 
-/// Returns the tree height of an operator whose operand has this height. It also reserves the stack memory needed to
-/// traverse that tree, because the allocator does not count stack memory.
+/// Returns the tree height of an operator whose operand has this height. Also counts the stack space needed to traverse
+/// that tree against the memory limit, because the allocator does not see stack memory.
 fn reserve_parent_level(operand_height: usize) -> PgResult<usize> {
     const STACK_BYTES_PER_LEVEL: usize = 512;
     let height = parent_height(operand_height)?;
@@ -66,7 +66,7 @@ fn not(operand: QueryWithStopWords) -> PgResult<QueryWithStopWords> {
     Ok(QueryWithStopWords::Not(operand.into(), height))
 }
 
-/// Converts a piece of text to a query: its lexemes in order, joined with the operator `by`.
+/// Converts the text of one query operand to a query, by joining its lexemes in order with the operator `by`.
 fn lexize_operand(
     ctx: &CallContext<'_>,
     config: Oid,

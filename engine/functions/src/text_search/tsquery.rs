@@ -251,7 +251,8 @@ impl Parser<'_> {
     }
 }
 
-/// Returns the height of an operator over operands of this height. Fails with `54001` past the limit.
+/// Returns the tree height of an operator whose tallest operand has this height. Fails with `54001` if that would
+/// exceed `MAX_HEIGHT`.
 pub(crate) fn parent_height(height: usize) -> PgResult<usize> {
     if height < MAX_HEIGHT { Ok(height + 1) } else { Err(stack_depth_error()) }
 }

@@ -159,7 +159,8 @@ impl PosixZone {
 }
 
 impl TransitionRule {
-    /// Returns the rule's local transition time in a year, as seconds since 1970 if it were UTC.
+    /// Returns the local time at which this rule's transition happens in a year, in seconds since 1970 as if that local
+    /// time were UTC.
     fn local_transition_time_s(&self, year: i32) -> i64 {
         let january = to_julian(year, 1, 1);
         let julian = match self.day {

@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 /// The longest declared `char(n)` or `varchar(n)` (PostgreSQL's `MaxAttrSize`).
 const MAX_DECLARED_CHARS: i32 = 10_485_760;
 
-/// The maximum number of fractional digits of a time: microseconds.
+/// The maximum number of fractional digits in the seconds of a time. Six digits are microseconds.
 const MAX_TIME_PRECISION: i32 = 6;
 
 /// The value that means "no precision" in an interval's type modifier.

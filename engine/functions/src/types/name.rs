@@ -29,7 +29,8 @@ fn standard_name(type_oid: Oid) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// Whether the SQL grammar has a name for the type, which a type in a schema cannot shadow.
+/// Whether the SQL grammar has its own name for the type, such as `integer`. Such a name cannot be shadowed by a type
+/// in a schema.
 pub fn has_standard_name(type_oid: Oid, typmod: Option<i32>) -> bool {
     standard_name(type_oid).is_some()
         && !(matches!(type_oid, types::BIT | types::BPCHAR) && matches!(typmod, Some(..0)))

@@ -6,8 +6,8 @@ use crate::Oid;
 use crate::types::info::TypeInfo;
 use std::borrow::Cow;
 
-/// Builds one row. `flags` packs typtype, typcategory, typispreferred (`p`), typdelim, typalign
-/// and typstorage; `procs` holds input, output, receive, send, typmod-in and typmod-out.
+/// Builds one `pg_type` row. `flags` packs typtype, typcategory, typispreferred (`p`), typdelim, typalign and
+/// typstorage. `procs` holds the OIDs of the input, output, receive, send, typmod-in and typmod-out functions.
 #[allow(clippy::too_many_arguments)]
 const fn row(
     oid: Oid,

@@ -53,7 +53,7 @@ fn parse_tree(text: &str) -> PgResult<Document> {
     }
 }
 
-/// Returns the number of nodes before the document type declaration, and its text, if there is one.
+/// If there is a document type declaration, returns the number of nodes before it and the declaration's text.
 fn find_doctype(body: &str) -> PgResult<Option<(usize, String)>> {
     let (mut reader, mut before) = (Reader::from_str(body), 0);
     loop {
@@ -91,7 +91,7 @@ fn significant_children(document: &Document, at: usize) -> Vec<usize> {
     children
 }
 
-/// Writes a node. `level` is `None` where no whitespace may be added.
+/// Writes a node with indentation. `level` is its indentation level, or `None` where no whitespace may be added.
 #[recursive::recursive]
 fn write(document: &Document, at: usize, level: Option<usize>, out: &mut String) -> PgResult<()> {
     crate::interrupts::check()?;

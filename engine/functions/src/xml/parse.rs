@@ -62,7 +62,7 @@ struct Parser<'t> {
     /// Whether parsing has stopped, because nothing after the last error can be interpreted.
     is_stopped: bool,
     /// The entities defined inside the document type declaration, or `None` if the document has no such declaration. If
-    /// it has one, any other entity is assumed to be declared externally.
+    /// it has one, an entity that is not in this map is assumed to be declared externally.
     entities: Option<HashMap<&'t str, &'t str>>,
     expansion_budget_bytes: usize,
     /// The elements whose end tag has not been read yet: each one's name, offset in the text and node index.
@@ -170,8 +170,8 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    /// Checks text or an additional root element that appears at the top level. That is an error in a document, but is
-    /// allowed in XML content.
+    /// Checks text or a second root element that appears outside the root element. That is an error when parsing a
+    /// DOCUMENT, but is allowed when parsing CONTENT.
     fn check_top_level_content(&mut self, at: usize) {
         match (self.open_elements.is_empty(), self.is_document, self.has_root) {
             (false, ..) => {}

@@ -81,7 +81,7 @@ impl Document {
         all.filter(move |own| self.nodes[*own].kind == kind)
     }
 
-    /// The children of `parent`, beginning at the node `first`.
+    /// Iterates over the children of `parent`, starting at the child whose node index is `first`.
     pub(super) fn children(&self, parent: usize, first: usize) -> impl Iterator<Item = usize> {
         let all = successors(Some(first), |at| self.nodes.get(*at).map(|node| node.subtree_end));
         all.take_while(move |at| *at < self.nodes[parent].subtree_end)

@@ -109,8 +109,9 @@ fn glibc_keys_are_stable_for_each_version() {
     }
 }
 
-/// Checks the order itself, because two letters could swap keys without changing the set of keys. Danish sorts upper
-/// case first, which depends on the standard library's case tables.
+/// Checks that the order of characters never changes. Checking the set of sort keys is not enough, because two letters
+/// could swap keys. Danish is included because it sorts upper case first, which depends on the standard library's case
+/// tables.
 #[test]
 fn glibc_character_order_is_stable_for_each_version() {
     let mut characters = Vec::from_iter(('\u{1}'..'\u{20000}').map(String::from));

@@ -283,7 +283,8 @@ fn server_send(client: &mut Client, send: u32, type_name: &str, text: &str) -> O
     answer.is_ok().then_some(answer)
 }
 
-/// Whether a difference is expected: it is intentional, or the result comes from the C library rather than PostgreSQL.
+/// Whether a difference from the reference PostgreSQL server is expected: either it is intentional, or the server's
+/// result comes from its C library and not from PostgreSQL's own code.
 fn is_expected_difference(symbol: &str, ours: &str, server: &str) -> bool {
     match symbol {
         // Older C libraries' cube root is off by one in the last digit.
@@ -303,7 +304,7 @@ fn is_expected_difference(symbol: &str, ours: &str, server: &str) -> bool {
     }
 }
 
-/// A function of the reference server that this crate implements.
+/// A function of the reference PostgreSQL server that this crate also implements.
 #[derive(Clone)]
 struct Function {
     symbol: String,
@@ -354,7 +355,8 @@ fn concrete_type(oid: u32, element: u32, array: u32) -> u32 {
     }
 }
 
-/// Replaces polymorphic types with concrete ones. Returns `None` if the function cannot be tested that way.
+/// Replaces the polymorphic types in a function's signature with concrete ones. Returns `None` if the function cannot
+/// be tested with those types.
 fn concrete_signature(function: &Function, element: u32, array: u32) -> Option<(Vec<u32>, u32)> {
     let pick = |oid: u32| match oid {
         types::ANYELEMENT | types::ANYCOMPATIBLE | types::ANYNONARRAY | types::ANYCOMPATIBLENONARRAY => {
@@ -484,7 +486,8 @@ fn sample_texts(symbol: &str, index: usize) -> Vec<&'static str> {
     }
 }
 
-/// Every combination of arguments when there are few, otherwise a seeded random choice.
+/// Returns the argument lists to call a function with: every combination of sample values if there are few, and
+/// otherwise a seeded random selection.
 fn argument_lists(function: &Function, arg_types: &[u32], cases: usize) -> Vec<Vec<Option<&'static str>>> {
     let pools: Vec<Vec<Option<&'static str>>> = arg_types
         .iter()

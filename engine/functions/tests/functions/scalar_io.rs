@@ -2,7 +2,7 @@
 
 use redoubt_functions::{CallContext, Datum, PlainEnv, builtin, io, types};
 
-/// Parses and prints; an error shows as `SQLSTATE message`.
+/// Parses a text as a value of the type and prints it again. An error is returned as `SQLSTATE message`.
 fn round_trip(type_oid: u32, typmod: i32, text: &str) -> String {
     let env = PlainEnv::default();
     match io::input(type_oid, typmod, text, &env).and_then(|datum| io::output_string(&datum, type_oid, &env))

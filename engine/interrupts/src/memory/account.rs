@@ -40,18 +40,18 @@ pub trait AccountOwner: Send + Sync {
 pub struct Account {
     owner: Box<dyn AccountOwner>,
     used_bytes: AtomicI64,
-    /// The session's usage when the running statement began.
+    /// The session's memory usage when the running statement began.
     statement_start_bytes: AtomicI64,
     peak_statement_bytes: AtomicI64,
-    /// The lowest usage since the statement began or last measured the process's memory.
+    /// The session's lowest memory usage since the statement began or last measured the process's memory.
     lowest_bytes: AtomicI64,
     /// The memory that the session retained between statements at the last [`Account::check_retained_growth`].
     last_checked_bytes: AtomicI64,
-    /// The session's usage and the process's resident size when the session first found the process over its memory
-    /// limit. `None` while the process is within the limit.
+    /// The session's memory usage and the process's resident size, as they were when the session first found the
+    /// process over its memory limit. `None` while the process is within the limit.
     overrun_start_bytes: Mutex<Option<(i64, i64)>>,
     /// Whether the account is listed among the large running statements (`budget.rs`) or has reserved memory
-    /// (`headroom.rs`), and so must be removed when its statement ends.
+    /// (`headroom.rs`). If so, that registration must be removed when its statement ends.
     pub(super) is_registered: AtomicBool,
     victim_state: AtomicU8,
     pub(super) caches: CacheAccounting,
@@ -62,7 +62,7 @@ pub struct Account {
 pub struct AccountUsage {
     /// The session's total usage.
     pub session_bytes: usize,
-    /// The part of the total that the running statement has added.
+    /// The part of the session's memory usage that the running statement has added.
     pub statement_bytes: usize,
     /// The highest `statement_bytes` observed for any of the session's statements.
     pub peak_statement_bytes: usize,
@@ -85,7 +85,7 @@ impl Account {
         })
     }
 
-    /// Returns the usage as of the last interrupt check by the session's threads.
+    /// Returns the session's memory usage as of the last interrupt check by its threads.
     pub fn usage(&self) -> AccountUsage {
         let statement_bytes = self.statement_bytes();
         AccountUsage {
@@ -103,7 +103,7 @@ impl Account {
         at_least_zero(self.used_bytes.load(Relaxed).saturating_sub(self.statement_start_bytes.load(Relaxed)))
     }
 
-    /// Returns the session's usage excluding the running statement.
+    /// Returns the session's memory usage, excluding that of the running statement.
     pub(super) fn retained_bytes(&self) -> i64 {
         self.used_bytes.load(Relaxed).min(self.statement_start_bytes.load(Relaxed))
     }
@@ -117,8 +117,8 @@ impl Account {
         self.used_bytes.fetch_add(bytes, Relaxed);
     }
 
-    /// Marks the start of a statement. Returns false if one is already running. `uncharged_bytes` were allocated before
-    /// it began.
+    /// Marks the start of a statement. Returns false if one is already running. `uncharged_bytes` are bytes allocated
+    /// before the statement began that have not been charged to this account yet.
     #[inline]
     pub(super) fn begin_statement(&self, uncharged_bytes: i64) -> bool {
         if self.statement_start_bytes.load(Relaxed) != NO_STATEMENT {
@@ -170,7 +170,8 @@ impl Account {
         self.victim_state.load(SeqCst) == VICTIM
     }
 
-    /// Whether the statement was chosen to be aborted, and its usage does not yet reflect the memory that it will free.
+    /// Whether the statement was chosen to be aborted to free memory, and its recorded usage still includes the memory
+    /// that it will free.
     pub(super) fn is_victim_or_failing(&self) -> bool {
         self.victim_state.load(SeqCst) != NOT_VICTIM
     }

@@ -6,7 +6,8 @@ use std::ptr;
 
 static ZERO_COUNTER: u64 = 0;
 
-/// The bytes that one thread has ever allocated and freed. The pointers make it neither `Send` nor `Sync`.
+/// Pointers to the counts of bytes that one thread has ever allocated and freed. The pointers make this type neither
+/// `Send` nor `Sync`.
 #[derive(Clone, Copy)]
 pub(super) struct AllocationCounters {
     allocated: *const u64,

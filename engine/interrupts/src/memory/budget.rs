@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 /// How long an allocation that a statement was allowed to make counts against the memory limit. After this time, the
 /// memory is either resident or was never used.
 const GRANT_LIFETIME: Duration = Duration::from_secs(2);
-/// How long to wait for an aborted statement to free its memory before aborting another. The first may be stuck because
-/// its client has stopped reading.
+/// How long to wait for an aborted statement to free its memory before aborting another statement. The aborted one may
+/// be stuck because its client has stopped reading.
 const VICTIM_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of times that one statement waits for other sessions to evict their caches. It is limited because
 /// busy sessions refill their caches.
@@ -24,8 +24,8 @@ const MAX_EVICTION_WAITS: u32 = 400;
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
-/// The running statements that have grown large enough to measure the process's memory. These are the candidates for
-/// being aborted.
+/// The running statements that have grown large enough to trigger a measurement of the process's memory. These are the
+/// candidates for being aborted.
 static LARGE_STATEMENTS: Mutex<Vec<LargeStatement>> = Mutex::new(Vec::new());
 static ENTRY_REMOVED: Condvar = Condvar::new();
 
@@ -161,7 +161,7 @@ pub(super) fn limit_bytes() -> usize {
     LIMIT_BYTES.load(Ordering::Relaxed)
 }
 
-/// Removes the account's entry at the end of its statement.
+/// Removes the account's entry from the list of large statements, at the end of its statement.
 #[cold]
 pub(super) fn remove(account: &Account) {
     let mut entries = LARGE_STATEMENTS.lock();
@@ -189,8 +189,8 @@ fn mapping_shortfall_bytes(entries: &[LargeStatement], own: usize, wanted_bytes:
     mappings::shortfall_bytes(2 * buffers.sum::<usize>()).div_ceil(3)
 }
 
-/// Decides whether to wait or which statement to abort, when the process lacks `lacking_bytes` for the statement at
-/// index `own`.
+/// Decides whether to wait for memory or which statement to abort, when the process is `lacking_bytes` short of what
+/// the statement at index `own` of `contenders` needs.
 fn decide(contenders: &[VictimCandidate], own: usize, lacking_bytes: usize) -> Decision {
     let others = || contenders.iter().enumerate().filter(|(place, _)| *place != own).map(|(_, other)| other);
     // A request that would not fit even with all other statements aborted must not abort any of them.
@@ -221,7 +221,7 @@ impl LargeStatement {
     }
 }
 
-/// Returns the index of the account's entry, adding one if there is none.
+/// Returns the index of the account's entry in the list of large statements, adding an entry if there is none.
 fn find_or_add_entry(entries: &mut Vec<LargeStatement>, account: &Arc<Account>) -> usize {
     entries.retain(|entry| entry.account.strong_count() > 0);
     account.is_registered.store(true, Ordering::Relaxed);

@@ -1,8 +1,8 @@
 //! Decides when sessions must evict their caches: plans, and anything else that they can rebuild (decision 89).
 //!
 //! Caches do not report their size. Instead, the memory that a session has gained between statements since its last
-//! eviction counts as cached. All sessions together may cache as much as is still free below the limit. A session
-//! evicts on its own task, so its caches need no lock.
+//! eviction counts as cached. The caches of all sessions together may be as large as the memory that is still free
+//! below the limit. A session evicts on its own task, so its caches need no lock.
 
 use super::{Account, MEASUREMENT_STEP_BYTES, budget, without_charging};
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// A session reports the growth of its caches in steps of this many bytes. A session that caches less than this is
 /// never asked to evict.
 const GROWTH_REPORT_STEP_BYTES: i64 = 32 << 10;
-/// Sets the minimum total size of sessions' caches: they may use the memory limit divided by this, however little
+/// The caches of all sessions together may always use at least the memory limit divided by this number, however little
 /// memory is free.
 const MIN_SHARE_DIVISOR: usize = 32;
 /// How long a statement waits for an idle session to evict its caches. That session may be blocked writing to a client
@@ -24,7 +24,7 @@ const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The accounts of the sessions that have reported growth of their caches.
 static ACCOUNTS_WITH_CACHES: Mutex<Vec<Weak<Account>>> = Mutex::new(Vec::new());
-/// The total growth reported since the total cache size was last checked.
+/// The total growth of the sessions' caches that has been reported since their total size was last checked.
 static GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// The number of completed evictions.
@@ -33,13 +33,13 @@ static EVICTION_COUNT: AtomicUsize = AtomicUsize::new(0);
 /// The cache-related state of an account.
 #[derive(Default)]
 pub(super) struct CacheAccounting {
-    /// The session's usage after its last eviction, or its lowest usage since then.
+    /// The session's memory usage after it last evicted its caches, or its lowest usage since then.
     baseline_bytes: AtomicI64,
     /// The session's usage when it last reported growth.
     reported_bytes: AtomicI64,
     is_registered: AtomicBool,
     is_eviction_requested: AtomicBool,
-    /// Until when statements wait for the session to perform a requested eviction.
+    /// The time until which statements wait for this session to evict its caches after it was asked to.
     eviction_deadline: Mutex<Option<Instant>>,
 }
 
@@ -49,7 +49,8 @@ impl CacheAccounting {
         held_bytes.wrapping_sub(self.reported_bytes.load(Relaxed)) >= GROWTH_REPORT_STEP_BYTES
     }
 
-    /// Lowers the recorded sizes when the session has freed memory without an eviction request.
+    /// Lowers the session's baseline and last reported memory usage, when it has freed memory without being asked to
+    /// evict its caches.
     pub(super) fn lower_baseline(&self, held_bytes: i64) {
         self.baseline_bytes.fetch_min(held_bytes, Relaxed);
         self.reported_bytes.fetch_min(held_bytes, Relaxed);
@@ -102,9 +103,9 @@ pub(super) fn eviction_count() -> usize {
     EVICTION_COUNT.load(SeqCst)
 }
 
-/// Asks sessions to evict their caches, for a statement that needs `lacking_bytes` more than are free. Returns whether
-/// the statement should wait for the evictions or measure memory again. `evictions_before` is the value of
-/// [`eviction_count`] before its last measurement.
+/// Asks sessions to evict their caches, for a statement that needs `lacking_bytes` more than are free. Returns true if
+/// the statement has reason to try again, after waiting for the evictions or measuring memory anew. `evictions_before`
+/// is the value of [`eviction_count`] before the statement's last measurement.
 pub(super) fn request_evictions(own: &Arc<Account>, lacking_bytes: usize, evictions_before: usize) -> bool {
     let (accounts, now) = (registered_accounts(), Instant::now());
     let can_answer = |account: &Arc<Account>| !Arc::ptr_eq(account, own) && account.is_idle();
@@ -155,8 +156,8 @@ fn check_total_cache_size(limit: usize) {
     }
 }
 
-/// Returns how many bytes to evict. The target is a quarter below the allowed size, so that the next check does not
-/// evict again.
+/// Returns how many bytes of the sessions' caches to evict. The target is three quarters of the allowed size, so that
+/// the next check does not evict again.
 fn excess_bytes(cached_bytes: usize, resident_bytes: usize, limit: usize) -> usize {
     let allowed = limit.saturating_sub(resident_bytes).max(limit / MIN_SHARE_DIVISOR);
     if cached_bytes <= allowed { 0 } else { cached_bytes - allowed / 4 * 3 }

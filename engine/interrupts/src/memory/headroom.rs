@@ -28,11 +28,11 @@ const RESERVATION_LIFETIME: Duration = Duration::from_secs(5);
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
 static MACHINE_LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
-/// The reservations in request order, at most one per thread.
+/// The memory reservations in request order, at most one per thread.
 static RESERVATIONS: Mutex<Vec<Reservation>> = Mutex::new(Vec::new());
 
 thread_local! {
-    /// Whether this thread may have a memory reservation that is marked as in use.
+    /// Whether this thread may currently be using a memory reservation, which is then marked as in use.
     static IS_USING: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -46,7 +46,7 @@ struct Reservation {
     is_in_use: bool,
     thread: ThreadId,
     is_granted: bool,
-    /// When the reservation was granted, or when it began to wait.
+    /// When the memory reservation was granted or, if it is not granted yet, when it began to wait.
     granted_or_queued_at: Instant,
 }
 
@@ -85,13 +85,13 @@ pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
     }))
 }
 
-/// Releases the reservations of the account's statement.
+/// Releases the memory reservations of the account's running statement.
 pub(super) fn release(account: &Account) {
     RESERVATIONS.lock().retain(|reservation| !reservation.belongs_to(account));
 }
 
-/// Marks this thread's reservation as no longer in use, because the thread is about to block or has finished its part
-/// of a statement's work.
+/// Marks this thread's memory reservation as no longer in use, because the thread is about to block or has finished its
+/// part of a statement's work.
 #[inline]
 pub fn mark_reservation_idle() {
     #[cold]

@@ -6,17 +6,19 @@
 use super::{MEASUREMENT_STEP_BYTES, allocator};
 use std::sync::OnceLock;
 
-/// The fields of `/proc/self/status` to check, each with its limit in bytes.
+/// The size fields of `/proc/self/status` that are checked against `ulimit -d` and `ulimit -v`, each with its limit in
+/// bytes.
 static MAPPING_LIMITS: OnceLock<Vec<(&str, usize)>> = OnceLock::new();
 
-/// Sets the share of the address space limit that statements must leave free for storage and other background work: the
-/// limit divided by this value.
+/// Statements must leave part of the address space limit free for storage and other background work: the limit divided
+/// by this number.
 const STATEMENT_RESERVE_DIVISOR: usize = 16;
-/// Sets the share of the address space limit that must stay free after a long-lived stack is mapped: the limit divided
-/// by this value. The share is large because the buffer pool may still grow to a quarter of the limit.
+/// After a long-lived stack is mapped, the address space limit divided by this number must still be free. That reserve
+/// is large because the buffer pool may still grow to a quarter of the limit.
 const STACK_RESERVE_DIVISOR: usize = 4;
 
-/// Sets the limits on the process's data and on its address space, once. The allocator must unmap what it returns to the system.
+/// Sets the limits on the process's data and on its address space (`ulimit -d` and `ulimit -v`). Only the first call
+/// has an effect. The allocator must be configured to unmap the memory that it returns to the system.
 pub fn set_mapping_limits([data, address_space]: [Option<u64>; 2]) {
     let limits = [("VmData:", data), ("VmSize:", address_space)].into_iter();
     MAPPING_LIMITS

@@ -110,8 +110,8 @@ impl CatalogReader<'_> {
         Ok(0)
     }
 
-    /// Whether the function of an operator family member has this strategy number in the default B-tree family of its
-    /// type. BRIN summarizes every type in the order of that family.
+    /// Whether the function behind an operator family member also implements the strategy `strategy` in the default
+    /// B-tree family of the member's type. This matters because BRIN summarizes every type in that family's order.
     fn is_in_default_order(&self, member: &PgAmop, strategy: i16) -> PgResult<bool> {
         for other in self.members_with_strategy(self.default_btree_family(member.amoplefttype)?, strategy)? {
             if self.operator_symbol(&other)? == self.operator_symbol(member)?

@@ -10,7 +10,8 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-/// The number of cached bounds between sweeps. Each sweep evicts the entries of dropped partitions.
+/// The number of partition bounds that are cached between two sweeps of the cache. Each sweep evicts the entries of
+/// dropped partitions.
 const BOUNDS_PER_SWEEP: usize = 1024;
 
 /// One session's cache of parsed partition keys and bounds.

@@ -30,7 +30,7 @@ pub(super) enum ColumnPrefix {
     Always,
 }
 
-/// Prints the expressions of one node line of EXPLAIN's output.
+/// Prints the expressions of one node in EXPLAIN's output.
 #[derive(Clone, Copy)]
 pub(super) struct Printer<'a> {
     pub plan: &'a Plan,
@@ -82,7 +82,7 @@ impl SyntheticColumns {
         Ok(crate::builder::column_var(0, number, ty))
     }
 
-    /// Replaces the synthetic column names in `printed` by their texts.
+    /// Replaces each synthetic (placeholder) column name in `printed` with the text that it stands for.
     fn replace_names(&self, printed: &str) -> PgResult<String> {
         let mut pieces = printed.split(SYNTHETIC_NAME_PREFIX);
         let mut filled = pieces.next().unwrap_or_default().to_owned();
@@ -116,7 +116,7 @@ impl Printer<'_> {
             .print_reference(expr, ColumnPrefix::IfMultipleRelations)
     }
 
-    /// Prints an entry of the line's output row that is a sort or grouping key.
+    /// Prints a sort or grouping key that is an entry of this EXPLAIN node's output row.
     pub(super) fn print_key(&self, expr: &Expr) -> PgResult<String> {
         if self.layout.computes_output(self.line_index) {
             self.print_with_relabel_as_cast(expr, ColumnPrefix::IfMultipleRelations)
@@ -125,8 +125,8 @@ impl Printer<'_> {
         }
     }
 
-    /// Prints a value that this EXPLAIN line outputs, for use in another line. The value is put in parentheses, unless
-    /// it is a scanned column.
+    /// Prints a value that this plan node outputs, as another node of the EXPLAIN output refers to it. The value is put
+    /// in parentheses, unless it is a scanned column.
     fn print_reference(&self, expr: &Expr, prefix: ColumnPrefix) -> PgResult<String> {
         let (mut value, mut line_index) = (without_redundant_collate(expr), self.line_index);
         while let Expr::Var(var) = value

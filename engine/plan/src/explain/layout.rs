@@ -23,14 +23,15 @@ use std::collections::{BTreeMap, HashMap};
 /// before the lines of its inputs.
 pub(super) struct Layout<'a> {
     pub plan: &'a Plan,
-    /// For each node, whether pruning removed it before execution. Pruned nodes get no line.
+    /// For each node, whether pruning removed it before execution. EXPLAIN does not show pruned nodes.
     pruned_nodes: &'a [bool],
     pub lines: Vec<Line>,
     /// The label of each subplan.
     pub labels: Vec<SubPlanLabel>,
-    /// The top lines of subplans and WITH queries, in the order of their numbers.
+    /// The layout index of the top EXPLAIN line of each subplan and WITH query, in the order of their numbers.
     subplan_roots: Vec<usize>,
-    /// The source of each range-table entry's columns, keyed by the entry and then by the line that produces them.
+    /// The source of each range-table entry's columns, keyed by the entry and then by the index of the EXPLAIN line
+    /// that produces them.
     column_sources: HashMap<usize, BTreeMap<usize, ColumnSource>>,
     /// Maps a value slot to the column that it holds. It covers computed range-table entries, whose columns are the
     /// results of a lower node.
@@ -46,7 +47,7 @@ pub(super) struct Line {
     pub role: LineRole,
     /// The line's output row.
     pub output_row: Vec<Expr>,
-    /// Whether the line returns its input's row unchanged.
+    /// Whether the node on this line of EXPLAIN's output returns its input's row unchanged.
     pub is_pass_through: bool,
     pub inputs: Vec<usize>,
     /// The index of the line under which this line is shown.
@@ -55,16 +56,18 @@ pub(super) struct Line {
     subtree_end: usize,
     /// Whether this is the top line of a query level.
     starts_query_level: bool,
-    /// The subplans and WITH queries that are shown under this line, each with the index of its top line.
+    /// The subplans and WITH queries that EXPLAIN shows under this node, each with the index of its top line in the
+    /// layout.
     pub attachments: Vec<(Attachment, usize)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LineRole {
     Node,
-    /// A Result line for the values that are computed above a node that cannot project, such as a sort.
+    /// A Result node that EXPLAIN shows for the values that are computed above a node that cannot project, such as a
+    /// sort.
     Result,
-    /// A Subquery Scan line for the values that are computed from this subquery's rows.
+    /// A Subquery Scan that EXPLAIN shows for the values that are computed from this subquery's rows.
     SubqueryScan(usize),
 }
 
@@ -85,7 +88,7 @@ pub(super) struct SubPlanLabel {
     pub params: std::ops::Range<usize>,
 }
 
-/// Where an EXPLAIN line gets the columns of a range-table entry from.
+/// Where a node shown by EXPLAIN gets the columns of a range-table entry from.
 pub(super) enum ColumnSource {
     /// The columns come from a scan of this range-table entry, and are shown by name. The scanned entry is either the
     /// one whose columns were looked up, or one of its inheritance children.
@@ -126,7 +129,7 @@ impl<'a> Layout<'a> {
         nearest.or(sources.first_key_value()).map(|(line, source)| (*line, source))
     }
 
-    /// Returns the expression that a column represents, and the line that computes it.
+    /// Returns the expression that a column represents, and the index of the EXPLAIN line that computes it.
     pub(super) fn column_expr(&self, var: &Var, at: usize) -> Option<(&Expr, usize)> {
         let (values, line) = match (self.column_source(var.rt, at), &self.plan.ranges.get(var.rt)?.kind) {
             (Some((line, ColumnSource::Values(values))), _) => (values, line),
@@ -163,7 +166,7 @@ impl<'a> Layout<'a> {
         named.into_iter().map(|(.., range)| range).collect()
     }
 
-    /// Returns the top line of the innermost query level that contains both lines.
+    /// Given two lines of EXPLAIN's output, returns the top line of the innermost query level that contains both.
     fn common_level_top_line(&self, at: usize, other: usize) -> usize {
         let mut around = std::iter::successors(Some(at), |at| self.lines[*at].parent);
         around
@@ -173,7 +176,8 @@ impl<'a> Layout<'a> {
             .unwrap_or(0)
     }
 
-    /// Whether a line computes the expressions of its output row itself, instead of receiving them from its inputs.
+    /// Whether the node on an EXPLAIN line computes the expressions of its output row itself, instead of receiving them
+    /// from its inputs.
     pub(super) fn computes_output(&self, at: usize) -> bool {
         let line = &self.lines[at];
         line.role != LineRole::Node
@@ -187,7 +191,7 @@ pub(super) fn is_append(kind: &crate::NodeKind) -> bool {
     matches!(kind, K::Append { .. } | K::MergeAppend(_) | K::RecursiveUnion(_))
 }
 
-/// Returns the subplan whose result an expression represents.
+/// Returns the subplan whose result `expr` stands for.
 pub(super) fn referenced_subplan(plan: &Plan, expr: &Expr) -> Option<SubPlanId> {
     match expr {
         Expr::Var(var) => match plan.ranges.get(var.rt)?.kind {

@@ -48,11 +48,12 @@ pub(super) enum Property {
     Count(u64),
     /// A whole line that appears only in the text format.
     Line(String),
-    /// A number for the structured formats. The text format includes it in a `Line`.
+    /// A number that is a property of its own in the JSON, XML and YAML formats. The text format includes it in a
+    /// `Line`.
     StructuredCount(u64),
-    /// A word for the structured formats. The text format includes it in a `Line`.
+    /// A word that is a property of its own in the JSON, XML and YAML formats. The text format includes it in a `Line`.
     StructuredWord(&'static str),
-    /// A time for the structured formats. The text format includes it in a `Line`.
+    /// A time that is a property of its own in the JSON, XML and YAML formats. The text format includes it in a `Line`.
     Milliseconds(f64),
     /// A boolean that the text format shows only if it is true.
     Flag(bool),
@@ -76,7 +77,7 @@ pub(super) struct Summary<'a> {
     pub query_text: Option<&'a str>,
 }
 
-/// Builds the `ExplainNode` for one line of the layout.
+/// Builds the `ExplainNode` for one node line of EXPLAIN's output.
 #[derive(Clone, Copy)]
 pub(super) struct Explainer<'a> {
     pub plan: &'a Plan,
@@ -85,7 +86,7 @@ pub(super) struct Explainer<'a> {
     pub context: &'a ExplainContext<'a>,
     pub layout: &'a Layout<'a>,
     pub names: &'a RelationNames,
-    /// The index, in the layout, of the line that is being explained.
+    /// The index, in the EXPLAIN layout, of the node line that is being described.
     pub line_index: usize,
 }
 
@@ -158,7 +159,8 @@ impl Explainer<'_> {
         Ok(list)
     }
 
-    /// Returns the children of a line: its WITH queries and init plans, then its inputs, then its subplans.
+    /// Returns the children of a node in EXPLAIN's output: its WITH queries and init plans, then its inputs, then its
+    /// subplans.
     fn children(&self, kind: &NodeKind) -> PgResult<Vec<ExplainNode>> {
         use NodeKind as K;
         let line = &self.layout.lines[self.line_index];

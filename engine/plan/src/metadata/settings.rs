@@ -41,8 +41,8 @@ pub struct PlannerSettings {
     pub constraint_exclusion: ConstraintExclusion,
     /// Whether correlated aggregate subqueries are converted to joins with a grouped subquery where possible.
     pub decorrelates_aggregates: bool,
-    /// Whether scans discard the rows that have no match in a join's hash table. The cost of a probe is then taken to
-    /// be independent of the number of keys.
+    /// Whether scans discard the rows that have no match in a join's hash table. The cost model then assumes that a
+    /// probe costs the same for any number of keys.
     pub has_runtime_join_filters: bool,
     /// Whether semi and anti joins build their hash table from the smaller side.
     pub hashes_smaller_side: bool,

@@ -57,8 +57,8 @@ impl Builder<'_> {
         a == b || self.is_deterministic(a) && self.is_deterministic(b)
     }
 
-    /// Whether an index column can evaluate an operator under a collation. `is_sorted` says that the index stores
-    /// collation sort keys. Other indexes compare by code point.
+    /// Whether an index column can evaluate an operator under a collation. `is_sorted` is true if the index stores the
+    /// collation's sort keys. If it is false, the index compares strings by code point.
     pub(crate) fn index_supports_collation(
         &self,
         column: &IndexColumn,

@@ -12,7 +12,7 @@ use redoubt_functions::{Oid, PlainEnv, ScalarFn, Settings};
 use std::cell::{Ref, RefCell};
 use std::sync::Arc;
 
-/// Analyzes and renumbers the statement, and calls `rewrite` with the result.
+/// Analyzes the statement, flattens its range tables, and calls `rewrite` with the result.
 pub(super) fn with_analyzed_query<T>(
     sql: &str,
     rewrite: impl FnOnce(&mut Builder<'_>, Query) -> PgResult<T>,

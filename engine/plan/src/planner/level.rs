@@ -23,13 +23,13 @@ pub(crate) struct PlannedLevel {
 /// The data of a query level that is kept after its paths are built.
 #[derive(Debug)]
 pub(crate) struct Level {
-    /// The range table (FROM functions, VALUES lists), for making scans.
+    /// The range table of the query level. Creating scans of functions and VALUES lists needs their entries.
     pub rtable: Vec<RangeTblEntry>,
-    /// The output columns, in terms of the values that the paths produce.
+    /// The output columns, rewritten to refer to the output of this query level's paths.
     pub targets: Vec<TargetEntry>,
-    /// The RETURNING columns, in terms of the values that the paths produce.
+    /// The RETURNING columns, rewritten to refer to the output of this query level's paths.
     pub returning: Vec<TargetEntry>,
-    /// The WHEN clauses of MERGE, in terms of the values that the paths produce.
+    /// The WHEN clauses of MERGE, rewritten to refer to the output of this query level's paths.
     pub merge_clauses: Vec<redoubt_analyze::query::MergeWhenClause>,
     /// Equivalence classes, for finding a sort key's expression.
     pub equivalence_classes: Vec<EquivalenceClass>,
@@ -85,8 +85,8 @@ pub(crate) struct SpecialJoin {
     /// Whether a pushed-down condition above this join reads the join's nullable side. If so, the join cannot commute
     /// with upper joins (PostgreSQL's `delay_upper_joins`).
     pub delays_upper_joins: bool,
-    /// For a semi join on equalities whose right side can be deduplicated, the operator and right-side expression of
-    /// each key.
+    /// For a semi join whose conditions are equalities and whose right side can be deduplicated: the operator and the
+    /// right-side expression of each equality.
     pub semi_join_keys: Option<Vec<(redoubt_functions::Oid, Expr)>>,
 }
 
@@ -97,7 +97,7 @@ pub(crate) struct BaseRel {
     pub kind: BaseKind,
     /// The conditions that refer only to this relation.
     pub restrictions: Vec<Rc<Clause>>,
-    /// Conditions that join it with others, except those in equivalence classes.
+    /// The conditions that join this relation with others, except those in equivalence classes.
     pub join_clauses: Vec<Rc<Clause>>,
     /// The estimated number of rows before any conditions are applied.
     pub tuples: f64,
@@ -164,7 +164,7 @@ pub(crate) enum BaseKind {
         relid: redoubt_functions::Oid,
         size: RelationSize,
     },
-    /// An inheritance parent or partitioned table, with the base relations of all its member tables.
+    /// An inheritance parent or partitioned table, with the base relations of all tables in its tree.
     InheritanceTree {
         members: Vec<usize>,
     },
@@ -226,6 +226,6 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub join_rels: FxHashMap<RelSet, JoinRel>,
     /// The relations that a remote server can compute, each with its unsorted path.
     pub remote_rels: FxHashMap<RelSet, Rc<Path>>,
-    /// The relations that can be computed partitionwise, if a setting enables that.
+    /// The relations that can be computed partition by partition, if partitionwise joins or aggregates are enabled.
     pub partitioned_rels: FxHashMap<RelSet, Rc<crate::planner::path::partitionwise::PartitionedRel>>,
 }

@@ -208,7 +208,7 @@ pub(crate) enum PathKind {
         keys: Vec<SortItem>,
         presorted_key_count: usize,
     },
-    /// Computes values from a path's rows. `Var`s of the computed range-table entry refer to them.
+    /// Computes values from a path's rows. Nodes above refer to them as `Var`s of a synthetic range-table entry.
     Compute {
         sub: Rc<Path>,
         range: usize,
@@ -249,12 +249,12 @@ pub(crate) enum PathKind {
     },
     Append {
         children: Vec<Rc<Path>>,
-        /// The FROM item whose member tables are appended, or `None` for a set operation.
+        /// The FROM item whose partitions or inheritance children are appended, or `None` for a set operation.
         parent_range: Option<usize>,
         /// Join clauses that every child tests itself.
         enforced_clauses: Vec<Rc<Clause>>,
     },
-    /// Merges sorted paths over the member tables of a FROM item.
+    /// Merges the sorted paths of the partitions or child tables of a FROM item.
     MergeAppend {
         children: Vec<Rc<Path>>,
         parent_range: usize,
@@ -277,7 +277,8 @@ pub(crate) enum PathKind {
         range: usize,
         result_range: usize,
     },
-    /// Adds a constant flag column, in a computed range-table entry, that distinguishes the inputs of a set operation.
+    /// Adds a constant flag column that distinguishes the inputs of a set operation. The column belongs to a synthetic
+    /// range-table entry.
     SetOpFlag {
         sub: Rc<Path>,
         range: usize,
@@ -344,7 +345,8 @@ pub(crate) struct AggregateSpec {
     pub estimated_groups: f64,
 }
 
-/// Describes a window node. Its outputs form a computed range-table entry.
+/// Describes a window node. Nodes above it refer to its results as the columns of a synthetic ("computed") range-table
+/// entry.
 #[derive(Debug)]
 pub(crate) struct WindowSpec {
     pub name: std::sync::Arc<str>,
@@ -362,7 +364,7 @@ pub(crate) struct WindowSpec {
 }
 
 impl BitmapPath {
-    /// Whether `expr`, one of `exprs`, is only implied by a query condition.
+    /// Whether `expr`, one of `exprs`, was derived from a condition of the query instead of being written in it.
     pub(crate) fn is_derived(&self, expr: &Expr) -> bool {
         match &self.kind {
             BitmapKind::Index { conditions, .. } => {
@@ -552,7 +554,8 @@ pub(crate) fn cheapest_total(paths: &[Rc<Path>]) -> Option<&Rc<Path>> {
     cheapest_for_outer_rels(paths, &RelSet::new())
 }
 
-/// Returns the path with the lowest total cost among those that are parameterized by at most these relations.
+/// Returns the path with the lowest total cost among those that need parameters from no relations other than the given
+/// ones.
 pub(crate) fn cheapest_for_outer_rels<'p>(paths: &'p [Rc<Path>], outer: &RelSet) -> Option<&'p Rc<Path>> {
     let free = paths.iter().filter(|path| path.required_outer.is_subset_of(outer));
     free.min_by(|a, b| a.total_cost.total_cmp(&b.total_cost).then(a.startup_cost.total_cmp(&b.startup_cost)))

@@ -1,4 +1,4 @@
-//! Converts the cheapest path into plan nodes over slots.
+//! Converts the cheapest path into plan nodes, whose expressions read and write numbered value slots.
 
 pub(crate) mod create;
 mod direct_modify;

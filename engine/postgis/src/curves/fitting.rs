@@ -46,8 +46,8 @@ fn fit_curve(mut path: &[Coord]) -> Shape {
         .map_or_else(|all| Shape::Collection(Kind::CompoundCurve, all), |[only]| only)
 }
 
-/// Returns the arc at the start of `path`, and the number of segments that it replaces. Vertices lie on a circle if all
-/// turns are equal and alternate segments have equal length.
+/// Returns the arc at the start of `path`, and the number of segments that it replaces. Vertices are taken to lie on a
+/// circle if all turning angles are equal and every second segment has the same length.
 fn leading_arc(path: &[Coord]) -> Option<(Shape, usize)> {
     let (_, radius) = circle_through_points(*path.first_chunk()?).filter(|(_, radius)| *radius > 0.0)?;
     let step = |at: usize| geo::Coord::from(path[at + 1]) - path[at].into();

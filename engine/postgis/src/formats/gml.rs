@@ -48,8 +48,8 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     }
 }
 
-/// Implements `ST_AsGML`. `refused` is the mask of options that are not supported for `geography`. For that type, the
-/// long CRS option implies latitude-first order.
+/// Implements `ST_AsGML`. `refused` is the mask of options to reject, which is used for `geography`. For that type, the
+/// option for long CRS names also implies latitude-first order.
 fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option<String>> {
     let (is_gml3, args) = match args {
         [Datum::Int4(version @ (2 | 3)), rest @ ..] => (*version == 3, rest),

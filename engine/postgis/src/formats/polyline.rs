@@ -8,7 +8,8 @@ use redoubt_error::PgResult;
 use redoubt_extensions::definition::ExtensionDefinition;
 use redoubt_functions::memory;
 
-/// The character that encodes 0. `CONTINUATION_BIT` is set in a character if the number continues in the next one.
+/// The character that encodes 0. In each character, `CONTINUATION_BIT` is set if the number continues in the next
+/// character.
 const FIRST_CHAR: u8 = b'?';
 const CONTINUATION_BIT: u8 = 32;
 

@@ -76,8 +76,8 @@ impl SegmentOrArc {
         })
     }
 
-    /// Returns the closest points of two segments or arcs. They are at an end point, at an intersection, or on the axis
-    /// that is normal to both.
+    /// Returns the closest points of two segments or arcs. Those points lie at an end point, at an intersection, or on
+    /// the line that is perpendicular to both.
     fn nearest_pair(&self, other: &SegmentOrArc) -> Option<PointPair> {
         let Arc { center, radius, .. } = match (self.arc, other.arc) {
             (None, None) => return closest_between_segments(self.chord, other.chord),

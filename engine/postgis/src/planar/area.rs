@@ -8,17 +8,19 @@ use geo::coordinate_position::CoordPos;
 use geo::orient::Direction;
 use geo::{Coord, Line, Orient, Orientation, Polygon};
 
-/// The number of children of a tree node. They are polygon sides or nodes of the level below.
+/// The number of children of a node in the tree of Y ranges. The children are polygon sides or nodes of the level
+/// below.
 const FAN_OUT: usize = 4;
 
 /// A Y range, as minimum and maximum.
 type YRange = [f64; 2];
 
-/// The sides of polygons sorted by Y, with a tree of their Y ranges.
+/// An index for locating points in polygons: the polygons' sides sorted by Y, with a tree of their Y ranges.
 pub struct AreaIndex {
     /// The polygon sides, each directed so that the interior is on its left.
     sides: Vec<Line>,
-    /// The levels of the tree. The first has one range per side, and the last has a single range.
+    /// The levels of the tree of Y ranges, bottom up. The first has one range per polygon side, and the last has a
+    /// single range.
     levels: Vec<Vec<YRange>>,
 }
 
@@ -48,8 +50,8 @@ impl AreaIndex {
         }
     }
 
-    /// Returns the contribution to the winding number around `at` from the sides under one group of tree nodes. Returns
-    /// `None` if the point lies on one of those sides.
+    /// Returns the contribution to the winding number around `at` from the polygon sides under a group of sibling tree
+    /// nodes, starting at `first`. Returns `None` if the point lies on one of those sides.
     fn winding_number(&self, at: Coord, level: usize, first: usize) -> Option<isize> {
         count_steps(1);
         let mut sum = 0;

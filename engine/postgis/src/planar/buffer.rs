@@ -1,8 +1,8 @@
 //! Buffers and offset curves.
 //!
-//! A raw outline, which may intersect itself, is traced clockwise around each part, and `fill` computes the area that
-//! it encloses. `geo`'s buffer is not used because it lacks single-sided buffers and mitre limits, and rounds its
-//! vertices to 32 bits.
+//! A raw outline, which may intersect itself, is traced clockwise around each part, and the `fill` module computes the
+//! area that it encloses. `geo`'s buffer is not used because it lacks single-sided buffers and mitre limits, and rounds
+//! its vertices to 32 bits.
 
 use super::fill::{CLOCKWISE_RULE, RingStart, enclosed_area};
 use super::graph::merge_lines;
@@ -28,8 +28,8 @@ const MAX_LOOPS_WITHOUT_DENSITY_CHECK: usize = 32;
 /// path. Density is the average number of loops per grid square, whose side is the buffer width.
 const MAX_INNER_LOOP_DENSITY: usize = 12;
 const SEGMENTS_PER_PIECE: usize = 12;
-/// If the offset lines of two consecutive segments end closer together than this fraction of the width, they share one
-/// vertex.
+/// If the offset lines of two consecutive segments end closer together than this fraction of the buffer width, they are
+/// joined at a single vertex.
 const NEGLIGIBLE_GAP_FRACTION: f64 = 1e-3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -219,8 +219,8 @@ impl BufferBuilder {
         Ok(outline)
     }
 
-    /// Buffers a path in pieces and returns their union. Adjacent pieces share a segment, so that every join lies
-    /// inside one piece.
+    /// Buffers a path in pieces and returns the union of the results. Adjacent pieces share a segment, so that every
+    /// corner of the path lies inside one piece.
     fn buffer_in_pieces(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
         let inner = if (self.style.cap, self.style.join) == (Cap::Round, Join::Round) {
             Cap::Round

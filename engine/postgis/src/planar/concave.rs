@@ -1,5 +1,5 @@
-//! Concave hulls, computed by eroding a triangulation as PostGIS's manual defines them. `geo`'s concave hull is a
-//! different shape and has no holes.
+//! Concave hulls as PostGIS's manual defines them, computed by removing outer triangles from a triangulation. `geo`'s
+//! concave hull is a different shape and has no holes.
 
 use super::graph::merge_lines;
 use crate::calls::count_steps;
@@ -55,12 +55,12 @@ struct Hull {
     /// Whether each vertex is on the hull's border.
     is_on_border: Vec<bool>,
     /// The border edges that are too long, longest first. Each is keyed by the bit pattern of its length, which sorts
-    /// like the number.
+    /// in the same order as the length.
     long_border_edges: BinaryHeap<(u64, FixedDirectedEdgeHandle)>,
 }
 
 impl Hull {
-    /// Removes the face of `edge`, which exposes the face on its other side.
+    /// Removes the triangle (face) of `edge` from the hull, which exposes the triangle on the edge's other side.
     fn remove_face(&mut self, edge: Edge<'_>) {
         self.is_removed[edge.face().index()] = true;
         self.is_on_border[edge.from().index()] = true;
@@ -70,8 +70,8 @@ impl Hull {
         );
     }
 
-    /// Removes faces along overlong border edges. The border passes through each vertex at most once, so the hull stays
-    /// connected and contains all points.
+    /// Removes triangles along the border edges that exceed the maximum length. The border passes through each vertex
+    /// at most once, so the hull stays connected and contains all points.
     fn erode(&mut self, mesh: &DelaunayTriangulation<Coord>) -> PgResult<()> {
         while let Some(edge) = self.long_border_edges.pop().map(|(_, edge)| mesh.directed_edge(edge)) {
             interrupts::check()?;

@@ -1,4 +1,4 @@
-//! Conversions between geometries and their planar `Parts`.
+//! Conversions between geometries and `PlanarParts`, their 2D points, lines and polygons.
 
 use super::parts::{PlanarParts, rings};
 use super::segments::{
@@ -26,8 +26,8 @@ impl PlanarParts {
         Ok(parts)
     }
 
-    /// Splits a shape into its planar parts without checking the range of its coordinates. This is for sums over
-    /// coordinates that are allowed to be NaN. Open rings are closed.
+    /// Splits a shape into its planar parts without checking the range of its coordinates. Used by functions that only
+    /// sum over coordinates, where NaN is allowed. Open rings are closed.
     pub fn from_shape_unchecked(shape: &Shape) -> PgResult<PlanarParts> {
         let mut parts = PlanarParts::default();
         for leaf in linearize_if_curved(shape)?.leaves().filter(|leaf| !leaf.is_empty()) {

@@ -14,12 +14,12 @@ use rustc_hash::FxHashMap;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-/// The counterclockwise winding numbers of two sets of rings around a point.
+/// The counterclockwise winding numbers around a point, one for each of two sets of rings.
 type Windings = [i32; 2];
 /// A rule that decides from a point's winding number whether the point is filled.
 pub type FillRule = fn(i32) -> bool;
 
-/// The rule that fills points around which clockwise rings outnumber counterclockwise ones.
+/// The fill rule under which a point is filled if more clockwise than counterclockwise rings surround it.
 pub const CLOCKWISE_RULE: FillRule = |winding| winding < 0;
 pub const NON_ZERO_RULE: FillRule = |winding| winding != 0;
 
@@ -69,8 +69,8 @@ pub fn not_noded_error() -> PgError {
     error("could not find all crossings of this geometry")
 }
 
-/// One or more identical segments, directed from the smaller end point to the greater. The left side of a vertical edge
-/// counts as above it.
+/// One or more identical segments, directed from the smaller end point to the greater. For a vertical edge, the left
+/// side is treated as "above".
 struct Edge {
     line: Line,
     /// The winding numbers above the edge minus those below it.
@@ -220,7 +220,7 @@ fn trace_rings(borders: &[Border]) -> PgResult<Vec<Vec<usize>>> {
     Ok(rings)
 }
 
-/// Which vertex of its first edge a result ring starts at.
+/// Specifies at which end of its first edge a result ring starts.
 #[derive(Clone, Copy)]
 pub enum RingStart {
     FirstVertex = 0,

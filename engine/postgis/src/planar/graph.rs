@@ -1,5 +1,5 @@
 //! Treats lines as the edges of a graph whose nodes are their end points, in order to merge lines and to find the faces
-//! between them.
+//! that they enclose.
 
 use super::parts::IndexedShape;
 use super::segments::{
@@ -139,8 +139,8 @@ impl Graph {
             .collect()
     }
 
-    /// Traces the boundary of each face, with the face on the right, and splits off a ring whenever the walk returns to
-    /// a node.
+    /// Traces the boundary of each face, keeping the face on the right, and splits off a ring whenever the walk returns
+    /// to a node that it has already visited.
     fn trace_rings(&self) -> Vec<LineString> {
         let mut next = vec![None; self.edges.len() * 2];
         for halves in self.outgoing_half_edges.values() {

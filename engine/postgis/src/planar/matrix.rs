@@ -26,8 +26,8 @@ pub type BoundaryRule = fn(usize) -> bool;
 /// The OGC (mod-2) boundary node rule.
 pub const MOD_2_BOUNDARY_RULE: BoundaryRule = |ends| ends % 2 == 1;
 
-/// The locations, relative to one shape, of a short piece of an edge, of the area to its left, and of the area to its
-/// right.
+/// Three locations (interior, boundary or exterior) relative to one shape: those of a short piece of an edge, of the
+/// area to its left, and of the area to its right.
 type EdgeLabel = [CoordPos; 3];
 
 pub fn compute_cells(shapes: [&IndexedShape; 2], rule: BoundaryRule) -> MatrixCells {
@@ -87,8 +87,8 @@ fn ordered_pair<T>(position: usize, own: T, other: T) -> [T; 2] {
     if position == 0 { [own, other] } else { [other, own] }
 }
 
-/// Returns the nodes of two shapes, which are the vertices of either that lie on both outlines. Also returns whether
-/// the outlines cross at any other point.
+/// Returns the nodes of two shapes: the vertices of either shape that lie on both outlines. Also returns whether the
+/// outlines cross at any other point.
 fn find_nodes(shapes: [&IndexedShape; 2]) -> (Vec<Coord>, bool) {
     let (mut nodes, mut seen, mut may_cross) = (Vec::new(), FxHashSet::default(), false);
     any_intersecting_pair(shapes, |a, b| {

@@ -65,8 +65,9 @@ fn node_until_stable(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> 
     Ok(None)
 }
 
-/// Nodes paths by snap rounding to the integer grid (Hobby, 1999). A cell that contains a vertex or an intersection is
-/// hot, and a segment that passes through a hot cell is routed through its center.
+/// Adds vertices to paths until they intersect only at vertices, by snap rounding to the integer grid (Hobby, 1999). A
+/// grid cell is called hot if it contains a vertex or an intersection. A segment that passes through a hot cell is
+/// routed through the cell's center.
 fn snap_round(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     let crossings = find_segment_splits(paths, |_| true, &mut IntersectionPoints::new(paths))?;
     let mut cuts: Vec<SegmentSplit> =
@@ -115,7 +116,7 @@ fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<SegmentSplit>) {
     }
 }
 
-/// Finds the points at which the segments selected by `is_new` intersect any of the paths.
+/// Finds the points at which the segments selected by `is_new` intersect any of the paths, and must therefore be split.
 fn find_segment_splits(
     paths: &[LineString],
     is_new: impl Fn(Line) -> bool,
@@ -191,7 +192,7 @@ impl Nodes {
         Nodes(nodes)
     }
 
-    /// Splits a path into the edges between consecutive nodes.
+    /// Splits a path into edges at the nodes, which are the vertices where paths end, intersect or reverse direction.
     pub fn split_into_edges<'a>(&self, path: &'a LineString) -> impl Iterator<Item = &'a [Coord]> {
         let mut start = 0;
         let ends = (1..path.0.len()).filter(|end| self.0.get(&coord_key(path[*end])) == Some(&true));

@@ -73,8 +73,8 @@ pub fn rounded_to_grid(parts: &PlanarParts, size: f64) -> PlanarParts {
     parts
 }
 
-/// Returns the multiplier and divisor that convert coordinates to grid units. It uses whichever of `size` and its
-/// inverse is above 1, because that one is more often exactly representable.
+/// Returns the multiplier and divisor that convert coordinates to grid units. They are based on whichever of `size` and
+/// its inverse is above 1, because that number is more often exactly representable as a float.
 fn grid_scale(size: f64) -> (f64, f64) {
     if size < 1.0 { (size.recip(), 1.0) } else { (1.0, size) }
 }
@@ -85,8 +85,8 @@ pub fn dissolve(mut parts: PlanarParts) -> PgResult<PlanarParts> {
     if parts.is_empty() { Ok(area) } else { overlay(&parts, &area, OverlayOperation::Union) }
 }
 
-/// Returns the union of `polygons`. Neighbours are merged first, so that interior edges disappear before they can
-/// intersect many others.
+/// Returns the union of `polygons`. Neighbouring polygons are merged first, so that their shared edges disappear early
+/// and need not be intersected with many other edges.
 pub fn union_polygons(polygons: Vec<Polygon>) -> PgResult<Vec<Polygon>> {
     union_recursively(with_bboxes(polygons)).map(|all| all.into_iter().map(|one| one.1).collect())
 }

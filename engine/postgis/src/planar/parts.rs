@@ -1,4 +1,5 @@
-//! A geometry as a set of points in the plane, with indexes that are only built once they are worth their cost.
+//! A geometry's points, lines and polygons in the plane, with spatial indexes that are only built once enough searches
+//! have been made to justify them.
 
 use super::area::AreaIndex;
 use super::segments::{BBox, Segment, bbox_from_corners, bbox_of_coords, segments};
@@ -11,7 +12,7 @@ use redoubt_functions::interrupts;
 use rstar::{Envelope, RTree, RTreeObject};
 use std::cell::{Cell, OnceCell};
 
-/// The number of linear scans that cost about as much as building an index.
+/// The number of linear scans that together cost about as much as building an index.
 const SCANS_BEFORE_INDEX: usize = 8;
 /// The maximum number of vertices for which no index is built, because a linear scan is as fast as an index search.
 const MAX_VERTICES_WITHOUT_INDEX: usize = 16;
@@ -262,7 +263,8 @@ impl IndexedShape {
         self.segment_tree.get_or_init(|| RTree::bulk_load(self.parts.segments().collect()))
     }
 
-    /// Counts one search, and returns whether it should be done by a linear scan instead of with an index.
+    /// Counts one search, and returns whether it should use a linear scan because building an index would not pay off
+    /// yet.
     pub fn should_scan(&self) -> bool {
         self.vertex_count <= MAX_VERTICES_WITHOUT_INDEX
             || self.scan_count.replace(self.scan_count.get() + 1) < SCANS_BEFORE_INDEX

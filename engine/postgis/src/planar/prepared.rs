@@ -102,8 +102,8 @@ pub struct PreparedGeometry {
 }
 
 impl PreparedGeometry {
-    /// Returns one layer per dimension, in ascending order, and at least one. A layer contains the parts of that
-    /// dimension, minus what is covered by parts of a higher dimension.
+    /// Splits the geometry into layers, one per dimension in ascending order; there is always at least one. A layer
+    /// contains the parts of its dimension, minus what is covered by parts of a higher dimension.
     pub fn layers_by_dimension(&self) -> PgResult<&[IndexedShape]> {
         if !self.may_members_overlap {
             return Ok(std::slice::from_ref(&self.indexed));

@@ -11,7 +11,8 @@ use redoubt_error::{PgError, PgResult};
 
 const LOCATIONS: [CoordPos; 3] = [Inside, OnBoundary, Outside];
 
-/// Splits a collection into one layer per dimension, treating it as the union of its members.
+/// Splits a collection into one layer per dimension (points, lines, polygons), treating the collection as the union of
+/// its members.
 pub fn split_into_layers(mut parts: PlanarParts) -> PgResult<Vec<IndexedShape>> {
     let area = PlanarParts::from_polygons(union_polygons(std::mem::take(&mut parts.polygons))?);
     let PlanarParts { points, lines, .. } = overlay(&parts, &area, OverlayOperation::Union)?;

@@ -63,7 +63,7 @@ impl SegmentRun<'_> {
         Segment { line, path_index: self.path_index, index: self.first_segment_index + at }
     }
 
-    /// Whether the run is strictly monotone along one axis, in which case it cannot intersect itself.
+    /// Whether the run of segments is strictly monotone along one axis, in which case it cannot intersect itself.
     fn is_monotone(&self) -> bool {
         let all = self.vertices;
         all.is_sorted_by(|a, b| a.x < b.x)

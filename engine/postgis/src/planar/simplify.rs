@@ -68,8 +68,8 @@ pub fn simplify(shape: &Shape, tolerance: f64, keep_collapsed: bool) -> PgResult
     })
 }
 
-/// Simplifies a shape while preserving its topology: a run of segments is not replaced by one segment if that would
-/// intersect another segment or move to the other side of another path.
+/// Simplifies a shape while preserving its topology: a run of segments is not replaced by one segment if the new
+/// segment would intersect another one, or would pass on the other side of another path.
 pub fn simplify_preserving_topology(shape: &Shape, tolerance: f64) -> PgResult<Shape> {
     let mut paths = Vec::new();
     map_paths(shape, &mut |path, _| {

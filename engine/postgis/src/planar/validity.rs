@@ -101,8 +101,8 @@ fn are_adjacent(paths: &[LineString], a: &Segment, later: &Segment) -> bool {
     a.path_index == later.path_index && (a.index + 1 == later.index || wraps)
 }
 
-/// Returns the ring's vertices before and after a point on a segment. Returns `None` for the segment's end point, which
-/// is handled with the next segment.
+/// Returns the ring's vertices before and after the point `at` on a segment. Returns `None` if `at` is the segment's
+/// end point, because that point is handled with the next segment.
 fn neighbouring_vertices(rings: &[LineString], segment: &Segment, at: Coord) -> Option<[Coord; 2]> {
     let (ring, line) = (&rings[segment.path_index].0, segment.line);
     let previous = ring[segment.index.checked_sub(1).unwrap_or(ring.len() - 2)];

@@ -14,8 +14,8 @@ use redoubt_functions::interrupts;
 use rstar::RTree;
 use std::collections::BTreeSet;
 
-/// Returns each vertex's effective area, which is the largest threshold at which the vertex is kept. It is infinite for
-/// the end points and for the last remaining vertices.
+/// Returns each vertex's effective area, which is the largest area threshold at which simplification keeps the vertex.
+/// It is infinite for the end points, and for the vertices that remain once only `least_vertices` are left.
 pub fn effective_areas(path: &[Coord], least_vertices: usize) -> PgResult<Vec<f64>> {
     let (mut corners, mut areas) = (VertexQueue::new(path), vec![f64::INFINITY; path.len()]);
     (0..path.len()).for_each(|at| corners.enqueue(at));
@@ -90,7 +90,8 @@ fn remove_left_turns(
     Ok(kept.into_iter().map(|at| ring[at]).collect())
 }
 
-/// A circular list of vertices, with a priority queue ordered by the area of each vertex's corner.
+/// A circular list of vertices, with a priority queue ordered by the area of the triangle that each vertex forms with
+/// its neighbours.
 struct VertexQueue<'a> {
     path: &'a [Coord],
     remaining_count: usize,

@@ -7,13 +7,14 @@ use std::sync::LazyLock;
 /// The name that the data files use for heights above the ellipsoid.
 pub const ELLIPSOIDAL_HEIGHT_NAME: &str = "Ellipsoid (metre)";
 
-/// A spatial reference system. Its WKT is not included, because that is too large to keep in memory.
+/// A built-in spatial reference system. Its WKT definition is not included, because the definitions are too large to
+/// keep in memory.
 pub struct BuiltInSystem {
     pub authority: String,
     pub datum_code: u32,
     pub proj_string: String,
     pub is_in_grads: bool,
-    /// The name of the vertical reference, if the system has heights.
+    /// The name of the vertical reference surface from which heights are measured, if the system has heights.
     pub vertical_reference: Option<String>,
 }
 
@@ -23,9 +24,9 @@ pub struct DatumShift {
     /// The area of use, as west, south, east and north bounds in degrees.
     pub area_of_use: [f64; 4],
     pub accuracy_meters: f64,
-    /// The offsets that are first added to longitude and latitude, in radians.
+    /// The offsets, in radians, that are added to longitude and latitude as the first step of the datum shift.
     pub offset: [f64; 2],
-    /// The PROJ parameter for the transformation. Empty if the coordinates do not change.
+    /// The PROJ parameter that performs this datum shift. Empty if the coordinates do not change.
     pub proj_parameter: String,
 }
 
@@ -91,14 +92,14 @@ pub fn spatial_ref_sys_rows() -> Vec<(i32, &'static str, i32, String, String)> {
 }
 
 impl BuiltInSystem {
-    /// Returns the shifts for this system's datum, with the preferred ones first.
+    /// Returns the datum shifts (conversions to WGS 84) for this system's datum, with the preferred ones first.
     pub fn datum_shifts(&self) -> &'static [DatumShift] {
         SHIFTS_BY_DATUM.get(&self.datum_code).map_or(&[], Vec::as_slice)
     }
 }
 
 impl DatumShift {
-    /// Returns the name of the grid file that the shift needs, if any.
+    /// Returns the name of the grid file that the datum shift needs, if any.
     pub fn grid_file(&self) -> Option<&str> {
         self.proj_parameter.strip_prefix("+nadgrids=")
     }

@@ -1,8 +1,8 @@
 //! The statistics that ANALYZE stores for a spatial column, and the selectivity estimates based on them.
 //!
-//! The sample is recursively split in half, so cells are small where values are dense. A summary consists of the
-//! sample's bounding box (six numbers), followed by each [`HistogramCell`] (ten numbers). Z and M of geometries are
-//! ignored.
+//! The sample is recursively split in half to form histogram cells, so cells are small where values are dense. The
+//! stored statistics consist of the sample's bounding box (six numbers), followed by each [`HistogramCell`] (ten
+//! numbers). Z and M of geometries are ignored.
 
 use super::extent::{Extent, axis_ranges, greatest_axis, partition_at_median};
 use super::spheroid::Spheroid;
@@ -174,7 +174,7 @@ impl HistogramCell {
     }
 }
 
-/// Returns the probability that values from two cells are within `distance` of each other on one axis.
+/// Returns the probability that values from two histogram cells are within `distance` of each other on one axis.
 fn overlap_probability(a: [f64; 3], b: [f64; 3], distance: f64) -> f64 {
     let reach = a[2] + b[2] + distance;
     if a[0] - b[1] > reach || b[0] - a[1] > reach {

@@ -18,7 +18,8 @@ pub struct Extent<const N: usize>(pub [[f32; 2]; N]);
 const UNBOUNDED_RANGE: [f32; 2] = [f32::NEG_INFINITY, f32::INFINITY];
 
 impl<const N: usize> Extent<N> {
-    /// The extent of an empty value, or of one whose X or Y is NaN. It does not affect a union.
+    /// The extent of an empty value, or of a value whose X or Y is NaN. A union with it leaves the other extent
+    /// unchanged.
     pub const EMPTY: Self = Extent([[f32::INFINITY, f32::NEG_INFINITY]; N]);
 
     /// Returns the extent of a geometry in its first `N` ordinates.
@@ -115,7 +116,8 @@ impl Extent<3> {
     }
 }
 
-/// Returns the same geography with its bounding box expanded by an angle. The angle is stored after the value's key.
+/// Returns the same geography with its bounding box expanded by an angle. The angle is stored in the datum, after the
+/// bytes that form its sort key.
 pub fn with_margin(value: &Datum, radians: f64) -> PgResult<Datum> {
     Datum::extension(value.as_extension()?.0, &(stored_margin(value)? + radians.max(0.0)).to_le_bytes())
 }

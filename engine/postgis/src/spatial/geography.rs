@@ -261,7 +261,7 @@ fn round_meters(meters: f64) -> f64 {
     (meters * 1e8).round() / 1e8
 }
 
-/// A cache of the most recent extent of each operand of `&&`.
+/// A cache of the bounding box most recently computed for each operand of `&&`.
 #[derive(Default)]
 struct ExtentCache([RefCell<Option<(Datum, Extent<3>)>>; 2]);
 
@@ -301,8 +301,8 @@ fn distance(
     Ok(ends.map(|(from, to)| earth.meters_between(from, to)))
 }
 
-/// Whether two geographies are within `meters` of each other. The distance on the sphere decides all cases except those
-/// close to the limit.
+/// Whether two geographies are within `meters` of each other. The distance on the sphere is used, unless it is too
+/// close to the limit to decide.
 fn is_within_distance(
     env: &dyn Env,
     a: StoredGeometry<'_>,

@@ -91,8 +91,8 @@ impl<const N: usize> GistClass for RTreeClass<N> {
         (self.compute_extent)(value).map(|extent| extent.write(out))
     }
 
-    /// Encodes a query. For a distance strategy, the key is followed by the sphere's radius or by the number of axes to
-    /// measure.
+    /// Encodes a query as an index key. For a distance strategy, the key is followed by the sphere's radius or by the
+    /// number of axes to measure.
     fn encode_query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
         self.compress(value, out)?;
         match strategy {
@@ -121,8 +121,8 @@ impl<const N: usize> GistClass for RTreeClass<N> {
         both.write(key);
     }
 
-    /// Computes the penalty from side lengths, because a volume is 0 if any side is. Empty values are kept in separate
-    /// subtrees from the others.
+    /// Computes the GiST insertion penalty from side lengths rather than volume, because the volume is 0 if any side
+    /// has length 0. Empty values are kept in separate subtrees from non-empty ones.
     fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
         let (key, added) = (Extent::<N>::read(key), Extent::read(added));
         let [before, after] =
@@ -181,7 +181,8 @@ fn spherical_curve_position(key: &[u8]) -> u64 {
     )
 }
 
-/// Returns the Hilbert curve position of a point with ordinates between -1 and 1, within one of 64 squares.
+/// Returns the Hilbert curve position of a point with ordinates between -1 and 1. The point lies in one of 64 squares,
+/// whose number `square` forms the top six bits of the result.
 fn hilbert_position(square: u32, at: [f64; 2]) -> u64 {
     let [x, y] = at.map(|ordinate| ((ordinate + 1.0) * f64::from(1_u32 << 31)) as u32);
     u64::from(square) << 58 | hilbert_distance(x, y) >> 6

@@ -93,8 +93,8 @@ pub fn is_geographic(env: &dyn Env, srid: i32) -> PgResult<bool> {
     Ok(srid == WGS84_SRID || system_for_srid(env, srid)?.is_geographic())
 }
 
-/// Whether a reference system's first axis is latitude or northing. The WKT 1 of such a system usually does not list
-/// its axes.
+/// Whether a reference system's first axis is latitude or northing. Such a system's definition in WKT version 1 usually
+/// does not list its axes.
 pub fn is_north_first(env: &dyn Env, srid: i32) -> PgResult<bool> {
     let row = cached_spatial_ref_row(env, srid)?;
     let Some(wkt) = row.as_ref().and_then(|row| row.wkt.as_ref()).filter(|wkt| !wkt.is_empty()) else {

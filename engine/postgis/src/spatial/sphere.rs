@@ -20,8 +20,8 @@ pub const AXIS_POINTS: [Vector; 6] = [
     Vector([0.0, 0.0, -1.0]),
 ];
 
-/// Two reference directions for point-in-ring tests. They are roughly perpendicular, and do not lie on any round
-/// longitude or latitude.
+/// Two reference points on the sphere for point-in-ring tests. Their directions are roughly perpendicular, and neither
+/// lies on a round longitude or latitude.
 const REFERENCE_POINTS: [Vector; 2] =
     [Vector([0.531_907, 0.317_411, 0.785_069]), Vector([-0.512_443, 0.858_719, 0.011_903])];
 
@@ -114,8 +114,8 @@ impl Edge {
         (self.0 + self.1).normalized()
     }
 
-    /// Returns the pole of the great circle on the edge's left, or `None` if the edge is a single point. Subtracting
-    /// the end points first keeps the result precise for short edges.
+    /// Returns the pole of the edge's great circle that lies on the edge's left, or `None` if the edge is a single
+    /// point. Subtracting the end points first keeps the result precise for short edges.
     pub fn pole(self) -> Option<Vector> {
         count_steps(1);
         let normal = (self.0 + self.1).cross(self.1 - self.0);
@@ -130,7 +130,8 @@ impl Edge {
         self.pole().and_then(|pole| self.perpendicular_foot(pole, to)).unwrap_or_else(nearer_end)
     }
 
-    /// Returns the edge's end points, and the points between them that are extreme along an axis.
+    /// Returns the edge's end points, and the points between them at which the edge reaches a minimum or maximum along
+    /// an axis.
     pub fn extreme_points(self) -> impl Iterator<Item = Vector> {
         let pole = self.pole();
         AXIS_POINTS

@@ -1,5 +1,5 @@
-//! The planner support function, which gives the bounding box condition that each predicate implies, so that the
-//! predicate uses an index automatically.
+//! The planner support function. It gives the bounding box condition that each spatial predicate implies, so that
+//! queries with such a predicate can use an index automatically.
 
 use super::extent::with_margin;
 use super::spheroid::Spheroid;

@@ -33,7 +33,8 @@ struct EdgeTreeNode {
     children: Option<Box<[EdgeTreeNode; 2]>>,
 }
 
-/// A cache of the most recent value of each argument, which is usually repeated in a scan or a join.
+/// A cache of the most recent geography passed in each argument position. In a scan or a join, the same value is
+/// usually passed repeatedly.
 #[derive(Default)]
 struct SphericalShapeCache([RefCell<(Vec<u8>, Rc<SphericalShape>)>; 2]);
 
@@ -201,8 +202,8 @@ impl EdgeTreeNode {
         }
     }
 
-    /// Visits the pairs of edges that may be closer than the chord length `reach`, which the visitor may reduce. The
-    /// two trees are descended alternately, so a pair may be passed in either order.
+    /// Visits the pairs of edges that may be closer than `reach`, a chord length that the visitor may reduce. The two
+    /// edge trees are descended alternately, so the edges of a pair may be passed in either order.
     fn visit_nearby_edge_pairs(
         &self,
         other: &EdgeTreeNode,

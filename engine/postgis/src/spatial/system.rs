@@ -39,7 +39,8 @@ pub struct ReferenceSystem {
     vertical_reference: Option<&'static str>,
     /// The shifts from this system's datum to WGS 84. Empty if the datum is unknown.
     datum_shifts: Cow<'static, [DatumShift]>,
-    /// For each of this system's datum shifts, a longitude/latitude system on the datum that the shift defines.
+    /// For each of this system's datum shifts, a longitude/latitude reference system whose datum is the one that the
+    /// shift defines.
     shifted_systems: Vec<OnceCell<PgResult<Proj>>>,
     has_reported_missing_grid: Cell<bool>,
 }

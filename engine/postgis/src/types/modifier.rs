@@ -133,8 +133,8 @@ fn print(typmod: i32) -> String {
     }
 }
 
-/// Returns the type modifier's name for a geometry type with `count` ordinates. If `is_new` is false, returns the
-/// old-style name, which is in upper case and has a suffix only for M without Z.
+/// Returns the name that a type modifier uses for a geometry type with `count` ordinates. If `is_new` is false, returns
+/// the old-style name, which is in upper case and has a suffix only if there is M but no Z.
 fn type_name(name: &str, count: i32, is_new: bool) -> Option<String> {
     let mut named = TypeModifier::from_name(name)?;
     if named.dims == Dims::XY {

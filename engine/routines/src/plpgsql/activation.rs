@@ -53,12 +53,13 @@ pub(super) struct Activation {
 struct ActivationProgram {
     program: SharedFrameProgram,
     ty: ColumnType,
-    /// The types that the program was compiled for, for those variables whose type can change.
+    /// The types that the expression was compiled for, for each variable whose type can change.
     variable_types: Vec<(Slot, PlannedVariableType)>,
     generation: u64,
 }
 
-/// A record of everything that determines the meaning of an expression, apart from the types of its variables.
+/// A record of the catalog state, search path, user and settings: everything that determines the meaning of an
+/// expression, apart from the types of its variables.
 struct EnvironmentSnapshot {
     catalog_state: CatalogState,
     search_path: Arc<[String]>,
@@ -112,7 +113,7 @@ impl CompiledFunction {
 }
 
 impl Activation {
-    /// Returns the index of a cast's program, allocating one if necessary.
+    /// Returns the index of a cast's compiled program in this activation record, allocating a new index if necessary.
     pub fn cast_program_index(&mut self, key: CastKey) -> usize {
         let first = self.programs.len() - self.cast_keys.len();
         first
@@ -269,8 +270,8 @@ pub(super) fn is_self_contained(expr: &Expr) -> bool {
 
 fn is_self_contained_call(call: &Call) -> bool {
     /// The OIDs of `textanycat`, `anytextcat`, `concat_ws`, `row_to_json`, `to_json`, `json_build_object`,
-    /// `jsonb_build_object` and `to_jsonb`. These are only STABLE rather than IMMUTABLE because they convert their
-    /// arguments to text.
+    /// `jsonb_build_object` and `to_jsonb`. The only reason why these are STABLE rather than IMMUTABLE is that they
+    /// convert their arguments to text.
     const TEXT_CONVERSION_FUNCTIONS: [Oid; 8] = [2003, 2004, 3059, 3155, 3176, 3200, 3273, 3787];
     // Those that are written in SQL use a cast to text, which for a user-defined type may call a user-defined function.
     let may_cast = call.function.is_none() && !call.arg_types.iter().copied().all(is_built_in);

@@ -15,7 +15,7 @@ use redoubt_functions::{
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-/// A step of an assignment target's path, with its subscripts evaluated.
+/// A field selection or subscript in an assignment target, with its subscripts evaluated.
 enum ResolvedStep {
     Field(Arc<str>),
     Element(Vec<i32>),
@@ -228,8 +228,8 @@ impl Machine<'_> {
         })
     }
 
-    /// Returns `old` with one part replaced by `value`. On failure, returns the error together with the unchanged old
-    /// value.
+    /// Returns `old` with one field or element replaced by `value`. On failure, returns the error together with the
+    /// unchanged old value.
     fn replace_part(
         &mut self,
         old: Datum,
@@ -407,8 +407,8 @@ impl Machine<'_> {
         self.domain_base_type(ty).is_ok_and(|base| base.type_oid != ty.type_oid)
     }
 
-    /// Returns the base type if `ty` is a domain, and otherwise `ty` itself. A NULL for a variable is created with this
-    /// type and then cast.
+    /// Returns the base type if `ty` is a domain, and otherwise `ty` itself. To set a variable to NULL, a NULL of this
+    /// type is created and then cast to the variable's type.
     pub fn domain_base_type(&mut self, ty: ColumnType) -> PgResult<ColumnType> {
         if is_built_in(ty.type_oid) {
             return Ok(ty);

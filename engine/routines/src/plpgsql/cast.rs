@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// The type of a NULL that substitutes for a missing value.
+/// The type given to a NULL that is used in place of a missing value.
 pub(super) const UNKNOWN_TYPE: ColumnType = ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 };
 
 /// The session's cache of compiled casts, keyed by the source and target types and type modifiers.

@@ -32,7 +32,7 @@ pub(super) struct CompileInput<'a> {
     pub signature: String,
     /// The function's `pg_proc` row. `None` for a DO block.
     pub proc_row: Option<&'a Arc<PgProc>>,
-    /// The actual types of the arguments and of the result in the current call.
+    /// The actual types of the arguments in the current call; `result_type` is that of the result.
     pub argument_types: &'a [Oid],
     pub result_type: Oid,
     /// The collation of the call, or 0 if there is none.
@@ -81,7 +81,8 @@ struct Compiler<'a> {
     next_block_id: usize,
     /// The line that is currently being compiled.
     current_line: &'a Cell<u32>,
-    /// Whether the function uses the types of table columns or rows. If so, it is only valid while those are unchanged.
+    /// Whether the function uses the types of table columns or rows. If so, the compiled function is only valid while
+    /// those types are unchanged.
     depends_on_catalog: bool,
     required_leniency: Cell<Option<Leniency>>,
 }

@@ -42,7 +42,8 @@ pub(super) struct Expression {
     /// The index at which a call stores the compiled form of this expression. If the expression appends to an array,
     /// the next index holds the compiled form of the appended element.
     pub program_index: usize,
-    /// If the expression is a row constructor, a bit mask of those among its first 64 fields that are untyped literals.
+    /// If the expression is a row constructor, a bit mask of the fields that are untyped literals. Only the first 64
+    /// fields are covered.
     pub untyped_field_mask: u64,
     /// The warnings about backslash escapes to send when the expression is first used.
     pub escape_warnings: Mutex<Vec<PgError>>,
@@ -201,7 +202,7 @@ impl Expression {
         self.inputs.iter().map(shape).chain(tables).collect()
     }
 
-    /// Returns the call's transition tables that the text mentions.
+    /// Returns the trigger call's transition tables whose names appear in this expression's text.
     fn mentioned_transition_tables<'m>(
         &self,
         machine: &'m Machine<'_>,
@@ -212,8 +213,8 @@ impl Expression {
             .filter(|(name, _, _)| self.identifiers.iter().any(|word| **word == **name))
     }
 
-    /// Returns the system columns of a trigger's OLD and NEW, if the text may refer to them. They are passed as the
-    /// last parameters.
+    /// Returns the system columns of a trigger's OLD and NEW, if this expression's text may refer to them. They are
+    /// passed as the query's last parameters.
     fn system_column_rows<'m>(&self, machine: &'m Machine<'_>) -> &'m [Datum] {
         if self.mentions_system_column { &machine.system_column_rows } else { &[] }
     }
@@ -236,8 +237,8 @@ impl Expression {
         same_tables && self.inputs.iter().zip(shapes).all(|(input, shape)| shape.matches(machine, input.slot))
     }
 
-    /// Returns the names and types of the variables, as query parameters. Every analysis of the expression starts with
-    /// this call, so the first call also sends the warnings about backslash escapes.
+    /// Returns the names and types of the expression's variables, as query parameters. Every analysis of the expression
+    /// starts by calling this, so the first call also sends the warnings about backslash escapes.
     pub fn params(&self, machine: &Machine<'_>) -> Params {
         let (tx, warnings) = (machine.caller.tx, std::mem::take(&mut *self.escape_warnings.lock()));
         if !warnings.is_empty() && tx.settings.bool(Parameter::EscapeStringWarning) {
@@ -318,8 +319,8 @@ impl Expression {
         dml.ok_or_else(|| PgError::internal("a utility statement was to be planned"))
     }
 
-    /// Returns the plan for a query, with its tables locked. If a cached plan is reused, `machine.scope` is set to the
-    /// scope in which to run it.
+    /// Returns the plan for a query, with its tables locked. If a cached plan is reused, `machine.cached_scope` is set
+    /// to the statement scope in which to run it.
     pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(PlannedStatement, Columns)> {
         let caller = machine.caller;
         let callers = machine.caller_snapshot.clone();

@@ -120,7 +120,8 @@ impl PrefetchedRows {
         Ok(())
     }
 
-    /// Returns a command ID that changes whenever the query's functions write something.
+    /// Returns a command ID that changes whenever a function called by the loop's query writes something. Returns
+    /// `None` if the query has no side effects.
     fn next_unused_command_id(&self, machine: &Machine<'_>) -> PgResult<Option<CommandId>> {
         if !self.has_side_effects {
             return Ok(None);

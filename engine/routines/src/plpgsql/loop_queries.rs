@@ -34,7 +34,7 @@ enum LoopQueryState {
     /// Materializing the loop's remaining rows failed with this error, which the loop raises at its next fetch. The
     /// original error may have been swallowed, because the planner ignores some errors of the functions that it calls.
     Failed(PgError),
-    /// The entry has been temporarily taken out in order to run its query.
+    /// The loop's query has been temporarily taken out of this entry in order to run it.
     InUse,
 }
 
@@ -50,7 +50,7 @@ struct RunningLoopQuery {
     nesting_at_start: (u32, usize),
 }
 
-/// A loop's handle to its entry in `LoopQueries`. Dropping the handle removes the entry.
+/// A FOR loop's handle to its entry in `LoopQueries`. Dropping the handle removes the entry.
 pub(super) struct LoopQueryHandle<'s> {
     caller: Caller<'s>,
     entry_index: usize,
@@ -116,7 +116,7 @@ impl Drop for LoopQueryHandle<'_> {
 }
 
 impl Caller<'_> {
-    /// Materializes the remaining rows of all loops, before a COMMIT or ROLLBACK.
+    /// Materializes the remaining rows of all running FOR loops, before a COMMIT or ROLLBACK.
     pub(crate) fn materialize_loop_queries(self) -> PgResult<()> {
         self.materialize_matching(|query| match query.statement.changes_rows() {
             true if self.tx.rejects_leniency(Leniency::CommitInChangingLoop) => {
@@ -178,8 +178,8 @@ impl Caller<'_> {
 }
 
 impl Machine<'_> {
-    /// Materializes the remaining rows of the session's running FOR loops, if there are any, after discarding the
-    /// cached statement scope. See [`Caller::materialize_loop_queries_early`].
+    /// If any FOR loops are running in the session, discards the cached statement scope and materializes the loops'
+    /// remaining rows. See [`Caller::materialize_loop_queries_early`].
     #[inline]
     pub fn materialize_loop_queries_early(&mut self) -> PgResult<()> {
         if self.caller.routines.loop_queries.is_empty() {
@@ -196,7 +196,8 @@ impl LoopQueries {
         self.0.borrow().is_empty()
     }
 
-    /// Takes an entry out while its query runs, because the query may call functions that have their own loops.
+    /// Takes a loop's entry out of the list while its query runs, because the query may call functions that have their
+    /// own loops.
     fn take_entry(&self, at: usize) -> LoopQueryState {
         std::mem::replace(&mut self.0.borrow_mut()[at], LoopQueryState::InUse)
     }

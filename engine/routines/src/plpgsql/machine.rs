@@ -53,7 +53,8 @@ pub(super) struct Machine<'s> {
     /// Whether `cached_scope` is still up to date. It stays so as long as the call only evaluates expressions that run
     /// no user code and read no table.
     pub is_scope_fresh: Cell<bool>,
-    /// Whether the call's [`CallFrame`] already shows the current statement.
+    /// Whether this call's [`CallFrame`], which is used for error context, has already been updated to the current
+    /// statement.
     is_frame_current: Cell<bool>,
     /// The types of the values that CASE statements are testing, by slot.
     case_value_types: Vec<(Slot, ColumnType)>,
@@ -63,13 +64,14 @@ pub(super) struct Machine<'s> {
     pub transition_tables: Vec<(Arc<str>, ColumnType, Datum)>,
     /// The system columns of a trigger's OLD and NEW, if the function refers to any.
     pub system_column_rows: Vec<Datum>,
-    /// The caller's snapshot, if the function is not VOLATILE and therefore uses it too.
+    /// The caller's snapshot, if this function is not VOLATILE and therefore runs under that snapshot.
     pub caller_snapshot: Option<Snapshot>,
-    /// The cached statement scope. It is reused until something happens that the next expression must see.
+    /// The cached statement scope. It is reused until a change occurs that the next expression must see.
     pub cached_scope: Option<Rc<StatementScope<'s>>>,
-    /// Whether the call may not end transactions, because a query is waiting for its result.
+    /// Whether the call is forbidden to end transactions, because a query is waiting for its result.
     pub atomic: bool,
-    /// Whether loops fetch rows in batches. They do if the call is atomic or was made inside a subtransaction.
+    /// Whether FOR loops fetch rows in batches. They do if the call cannot end transactions (is atomic) or was made
+    /// inside a subtransaction.
     pub prefetches_rows: bool,
     /// The result rows of a set-returning function, once it has returned any.
     pub result_rows: Option<Box<StoreWriter>>,
@@ -78,7 +80,7 @@ pub(super) struct Machine<'s> {
     /// If the returned expression is a row constructor, a bit mask of its fields that are untyped literals. These
     /// fields have become `text`, but error messages report them as untyped literals.
     pub return_untyped_field_mask: u64,
-    /// The columns that the caller expects, if the function is declared to return `record`.
+    /// The result columns that the caller expects, if the function is declared to return `record`.
     pub expected_columns: Option<TupleDesc>,
     /// The value of ROW_COUNT for GET DIAGNOSTICS.
     pub row_count: u64,
@@ -90,9 +92,10 @@ pub(super) struct Machine<'s> {
     pub activity: &'static str,
     /// Whether the error that is being propagated already has this function's context line.
     pub error_has_context: bool,
-    /// The number of active loops over data-modifying queries. The transaction may not end inside one.
+    /// The number of active FOR loops over data-modifying queries. The transaction may not end inside such a loop.
     pub modifying_loop_count: u32,
-    /// The bound cursors that have been opened under their declared names since their block was entered.
+    /// The variables of the bound cursors that have been opened under their declared names since execution entered the
+    /// block that declares them.
     pub open_cursors: Vec<Slot>,
     /// The number of utility statements that the session's PL/pgSQL code had run when this call started.
     pub utility_count_at_start: u64,
@@ -191,7 +194,8 @@ impl<'s> Machine<'s> {
         self.new_scope()
     }
 
-    /// Returns a scope that reflects the current search path and catalogs, reusing the cached one if it still does.
+    /// Returns a statement scope that reflects the current search path and catalogs, reusing the cached scope if it is
+    /// still up to date.
     pub fn fresh_scope(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
         if self.is_scope_fresh.get() { self.cached_scope() } else { self.new_scope() }
     }
@@ -209,14 +213,14 @@ impl<'s> Machine<'s> {
         Ok(scope)
     }
 
-    /// Discards the cached scope, because something has happened that the next expression must see.
+    /// Discards the cached statement scope, because of a change that the next expression must see.
     pub fn invalidate_scope(&mut self) {
         self.before_user_code();
         self.cached_scope = None;
     }
 
-    /// Prepares for running user code, which may read this call's position and may change settings or catalogs. Every
-    /// method that returns a scope calls this.
+    /// Prepares for running user code, which may read this call's current line and statement, and may change settings
+    /// or catalogs. Every method that returns a statement scope calls this.
     #[inline]
     fn before_user_code(&self) {
         self.verified_generation.set(UNVERIFIED_GENERATION);
@@ -380,7 +384,8 @@ pub(super) struct RunningQuery<'s> {
 }
 
 impl RunningQuery<'_> {
-    /// Prepares the statement for a FOR loop, whose body runs between rows. Any data modifications are completed now.
+    /// Prepares the statement to be read by a FOR loop, whose body runs between rows. Any data modifications by the
+    /// statement are completed first.
     pub fn begin_loop(&mut self, machine: &Machine<'_>) -> PgResult<()> {
         self.is_read_by_loop = true;
         machine.set_frame_statement(None);
@@ -435,7 +440,7 @@ impl RunningQuery<'_> {
         Ok(rows)
     }
 
-    /// Cleans up a failed statement whose error is not going to be raised.
+    /// Cleans up after a statement has failed, when its error is not going to be raised.
     pub fn abort(self, machine: &mut Machine<'_>) {
         self.statement.abort();
         machine.set_frame_statement(None);

@@ -26,7 +26,7 @@ pub(crate) struct CompiledFunction {
     pub(super) variables: Vec<Variable>,
     /// The variables that receive the arguments.
     pub(super) input_slots: Vec<Slot>,
-    /// The variables of the output parameters, if there are any.
+    /// The slots of the variables for the output parameters, if there are any.
     pub(super) output_slots: Vec<Slot>,
     pub(super) result_shape: ResultShape,
     pub(super) cursors: Vec<DeclaredCursor>,
@@ -40,19 +40,20 @@ pub(crate) struct CompiledFunction {
     pub(super) reads_system_columns: bool,
     /// The indexes of the `TRIGGER_VARIABLES` that the body mentions. The others are not assigned values.
     pub(super) used_trigger_variables: Vec<usize>,
-    /// The number of compiled programs that the function's expressions need in an activation record.
+    /// The number of compiled expression programs that an activation record (per-call storage) of this function must
+    /// hold.
     pub(super) program_count: usize,
     /// The cached activation records (variable storage and compiled expressions) that no call is using.
     #[allow(clippy::vec_box, reason = "each call moves one out and in")]
     pub(super) idle_activations: Mutex<Vec<Box<Activation>>>,
-    /// Whether the function uses the types of table rows or columns.
+    /// Whether the function uses the types of table rows or columns, so that catalog changes can invalidate it.
     pub(super) depends_on_catalog: bool,
     /// The row types of the function's variables.
     pub(super) row_types: redoubt_statement::row_types::RowTypeRelations,
     /// The catalog lookups made to resolve the function's types. `None` if other sessions were changing the catalogs at
     /// the time.
     pub(super) catalog_dependencies: Option<Dependencies>,
-    /// A construct in the function that is only accepted while `redoubt.strict` is off, if it has one.
+    /// The construct in the function, if any, that is only accepted while `redoubt.strict` is off.
     pub(super) required_leniency: Option<Leniency>,
 }
 
@@ -109,7 +110,7 @@ impl VariableType {
 /// A block. Blocks and loops have IDs, which EXIT and CONTINUE refer to.
 pub(super) struct Block {
     pub id: usize,
-    /// The variables to initialize each time the block is entered, as (slot, line, default).
+    /// The variables to initialize each time the block is entered, as (variable slot, source line, default expression).
     pub initializers: Vec<(Slot, u32, Option<Expression>)>,
     pub body: Vec<Statement>,
     pub handlers: Option<Handlers>,

@@ -439,7 +439,7 @@ impl<'s> Machine<'s> {
         self.run_utility(utility, &query.origin, BoundParams::from_named(&params, &values))
     }
 
-    /// Runs a utility statement, and returns its rows if it is a kind of statement that returns any.
+    /// Runs a utility statement, and returns its rows if it is a kind of statement that returns rows.
     pub fn run_utility(
         &mut self,
         utility: &UtilityStatement,
@@ -484,8 +484,8 @@ impl<'s> Machine<'s> {
         Ok(Some(RowStream::Materialized { columns, rows, current: Vec::new(), processed_row_count }))
     }
 
-    /// Executes a CALL. The called procedure may end transactions if the calling one may. Its output parameters are
-    /// assigned to the variables passed as the corresponding arguments.
+    /// Executes a CALL. The called procedure may end transactions if the calling routine may. The procedure's output
+    /// parameters are assigned to the variables passed as the corresponding arguments.
     fn run_call_statement(&mut self, query: &Expression, call: &FuncCall) -> PgResult<()> {
         self.begin_statement()?;
         let (params, values) = (query.params(self), query.parameter_values(self));

@@ -127,7 +127,7 @@ impl<'s> Machine<'s> {
         }
     }
 
-    /// Checks a query's columns against the function's result, and returns the result's type and columns if they are
+    /// Checks a query's columns against the function's result type. Returns that type and its columns, if they are
     /// known.
     fn checked_result_type(&self, given: &TupleDesc) -> PgResult<Option<(Oid, TupleDesc)>> {
         let message = "structure of query does not match function result type";

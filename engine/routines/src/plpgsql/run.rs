@@ -307,7 +307,7 @@ impl Machine<'_> {
         }
     }
 
-    /// Runs one iteration of a loop's body. If that ends the loop, returns where execution continues.
+    /// Runs one iteration of a loop's body. If that ends the loop, returns how execution continues after it.
     pub fn run_iteration(&mut self, body: &Loop) -> PgResult<Option<Flow>> {
         Ok(body.flow_after_loop(self.run_statements(&body.body)?))
     }
@@ -523,7 +523,7 @@ fn move_unless_null(values: &mut [Datum], from: Slot, to: Slot) -> bool {
 }
 
 impl Loop {
-    /// If `flow` ends this loop, returns where execution continues after it.
+    /// If the outcome `flow` of the loop's body ends this loop, returns how execution continues after the loop.
     #[inline(always)]
     fn flow_after_loop(&self, flow: Flow) -> Option<Flow> {
         match flow {

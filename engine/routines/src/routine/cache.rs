@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The maximum number of compiled functions that a session caches.
 const MAX_CACHED_FUNCTIONS: usize = 256;
 
-/// The maximum number of (trigger function, table) pairs that get their own compiled body.
+/// The maximum number of (trigger function, table) pairs for which a separately compiled body is cached.
 const MAX_TRIGGER_TABLES: usize = 512;
 
 /// The cache key of a compiled body: a function, and the actual types of its polymorphic parameters and its result in
@@ -51,11 +51,12 @@ pub struct RoutineState {
     pub(crate) loop_queries: LoopQueries,
     /// Whether `set_ttdummy` has disabled the `ttdummy` trigger's history recording.
     pub is_ttdummy_disabled: Cell<bool>,
-    /// For each `check_foreign_key` trigger, keyed by table and trigger name, whether it first fired for a DELETE.
+    /// For each of the `refint` library's `check_foreign_key` triggers, keyed by table and trigger name, whether it
+    /// first fired for a DELETE.
     pub(crate) refint_began_with_delete: RefCell<FxHashMap<(Oid, String), bool>>,
     /// The current positions of the running PL/pgSQL functions, with the outermost first.
     pub(crate) plpgsql_stack: RefCell<Vec<crate::plpgsql::CallFrame>>,
-    /// The running SQL-language functions, whose calls are interleaved with those in `plpgsql_stack`.
+    /// The running SQL-language functions. Their calls may be interleaved with the PL/pgSQL calls in `plpgsql_stack`.
     pub(crate) sql_stack: RefCell<Vec<super::sql::SqlFrame>>,
 }
 
@@ -68,8 +69,8 @@ pub struct MovedRoutines {
 }
 
 impl RoutineState {
-    /// Exports the state that moves with the session. It must be called between transactions. The rules are in
-    /// `engine/session/src/session_move.rs`.
+    /// Exports the state that is transferred when the session moves to another instance. It must be called between
+    /// transactions. The rules for moving are in `engine/session/src/session_move.rs`.
     pub fn export_for_move(&self) -> MovedRoutines {
         let RoutineState {
             unnamed_portal_count,

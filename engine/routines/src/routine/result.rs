@@ -67,7 +67,7 @@ fn output_names(row: &PgProc) -> Vec<Arc<str>> {
 }
 
 impl ResultShape {
-    /// Whether the composite type that this shape was built for still has the same columns.
+    /// Whether the composite type that this result shape was built for still has the same columns.
     pub(crate) fn is_current(&self, catalog: &CatalogView<'_>) -> PgResult<bool> {
         match self {
             ResultShape::Row { type_oid, desc } if *type_oid != types::RECORD => {
@@ -87,8 +87,8 @@ impl ResultShape {
         }
     }
 
-    /// Whether a single column of the type `column` is the whole result row. That is never the case for a procedure
-    /// with one output parameter.
+    /// Whether a last statement that returns a single column of type `column` thereby returns the whole result row,
+    /// rather than one field of it. That is never the case for a procedure with one output parameter.
     fn is_whole_row(&self, column: Oid) -> bool {
         matches!(self, ResultShape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))
     }

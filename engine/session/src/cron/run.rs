@@ -38,8 +38,8 @@ pub(super) fn run(instance: &Arc<Instance>, job: &Job, due_us: i64) -> PgResult<
     tables::with_cron_transaction(instance, |tx| tables::end_run(tx, run, &outcome)).map(drop)
 }
 
-/// Opens the job's session. If the command cannot end transactions, its single transaction is started here, so that its
-/// XID can be recorded with the run.
+/// Opens the job's session. If the job's command cannot commit or roll back by itself, its single transaction is
+/// started here, so that the XID can be recorded with the run.
 fn open_job_session(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, Option<Xid>)> {
     if !matches!(&*job.host, "" | "localhost" | "127.0.0.1" | "::1") && !job.host.starts_with('/') {
         return Err(PgError::unsupported("a job on another server"));

@@ -36,8 +36,8 @@ fn cursor_row(
 }
 
 impl Cursor {
-    /// Returns the TID from which the cursor's current row was read. The inner error explains why it is not available,
-    /// and leaves the cursor usable.
+    /// Returns the TID from which the cursor's current row was read. If no TID is available, the inner `Err` explains
+    /// why, and the cursor stays usable.
     fn current_tid(
         &mut self,
         session: &Session,

@@ -22,7 +22,7 @@ use redoubt_version::Leniency;
 use std::sync::Arc;
 
 impl Session {
-    /// Opens a cursor for a function (`SPI_cursor_open`).
+    /// Opens a cursor on behalf of a function (`SPI_cursor_open`).
     ///
     /// # Errors
     /// Fails with `42P03` if a cursor of this name already exists.

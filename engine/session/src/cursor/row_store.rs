@@ -25,7 +25,7 @@ impl CursorRowStore {
         CursorRowStore { store, ..CursorRowStore::default() }
     }
 
-    /// Creates an empty store whose first row will be row number `skipped + 1`.
+    /// Creates an empty store whose first row will be row number `skipped_row_count + 1`.
     pub(super) fn starting_after(skipped_row_count: u64) -> CursorRowStore {
         CursorRowStore { skipped_row_count, ..CursorRowStore::default() }
     }

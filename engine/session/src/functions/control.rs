@@ -31,8 +31,8 @@ const TIMELINE_ID: i32 = 1;
 /// The base-2 logarithm of `wal_segment_size`.
 const WAL_SEGMENT_SIZE_LOG2: u32 = 24;
 
-/// `age(xid)`. `relfrozenxid` and `datfrozenxid` always hold the first normal XID. Nothing ever needs freezing, so that
-/// XID's age is 0.
+/// `age(xid)`. `relfrozenxid` and `datfrozenxid` always hold the first normal XID. Nothing ever needs freezing in
+/// Redoubt, so the age of that XID is reported as 0.
 fn transaction_age(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let now = env.tx.txn().top_xid().unwrap_or_else(|| env.session_info.shared.engine.txns().next_xid());
     Ok(Datum::Int4(match Xid::new(args[0].as_oid()?.into()) {

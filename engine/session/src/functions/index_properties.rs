@@ -143,7 +143,7 @@ fn block_number(value: &Datum) -> PgResult<u32> {
 }
 
 /// Returns the index after checking its access method and that the user may maintain it. GIN has no pending list in
-/// Redoubt, so `gin_clean_pending_list` only makes this check.
+/// Redoubt, so `gin_clean_pending_list` does nothing but this check.
 fn require_maintainable_index(
     env: &Env<'_>,
     index: &Datum,

@@ -65,7 +65,7 @@ struct RequestedPrivilege {
     grantable: bool,
 }
 
-/// Parses a comma-separated list of privileges. Holding any one of them satisfies the check.
+/// Parses a comma-separated list of privileges. A `has_*_privilege` check succeeds if the role holds any one of them.
 fn parse_privilege_list(text: &str, kind: AclObjectKind) -> PgResult<Vec<RequestedPrivilege>> {
     let one = |word: &str| {
         let upper = word.trim().to_ascii_uppercase();
@@ -426,8 +426,8 @@ fn has_largeobject_privilege(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> 
     Ok(if is_open && !answer.is_null() { Datum::Bool(true) } else { answer })
 }
 
-/// `pg_has_role`. MEMBER tests membership, SET the right to SET ROLE, USAGE the inheritance of privileges, and WITH
-/// ADMIN OPTION the right to grant the role.
+/// `pg_has_role`. `MEMBER` tests membership, `SET` tests the right to SET ROLE, `USAGE` tests whether privileges are
+/// inherited, and `WITH ADMIN OPTION` tests the right to grant the role.
 fn has_role(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (who, of, list) = split_arguments(args);
     let (who, of) = (resolve_role_argument(env, who)?, resolve_role_argument(env, Some(of))?);

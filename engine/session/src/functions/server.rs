@@ -71,8 +71,8 @@ pub(super) fn host_to_inet(address: IpAddr) -> Datum {
     Datum::Inet(Inet { is_v6, mask_bits, address: bytes })
 }
 
-/// Returns the client's address. Like the other three address and port functions, it returns NULL for a Unix-domain
-/// socket.
+/// Returns the client's address. Like the other functions for the client's and the server's address and port, it
+/// returns NULL for a Unix-domain socket.
 fn client_address(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(env.session_info.client_address.map_or(Datum::Null, |(address, _)| host_to_inet(address)))
 }

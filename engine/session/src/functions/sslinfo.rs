@@ -11,8 +11,8 @@ use redoubt_statement::session_info::EncryptionInfo;
 const SUBJECT_NAME_INDEX: usize = 0;
 const ISSUER_NAME_INDEX: usize = 1;
 
-/// The accepted names of each X.509 field. The first is its label in a distinguished name, which for rare fields is the
-/// OID in hexadecimal.
+/// The accepted names of each X.509 field. A field's first name is its label in a distinguished name; for rare fields,
+/// that label is the OID in hexadecimal.
 const X509_FIELD_NAMES: &[&[&str]] = &[
     &["C", "countryName"],
     &["CN", "commonName"],

@@ -210,8 +210,8 @@ fn xact_scans(env: &Env<'_>, args: &[Datum]) -> PgResult<redoubt_exec::ScanCount
         .unwrap_or_default())
 }
 
-/// Calls `look` with a relation's read counters. Returns `None` if its storage has never been opened, and therefore
-/// never read.
+/// Calls `look` with a relation's read counters. Returns `None` if the relation's storage has never been opened, and
+/// therefore never read.
 fn with_read_stats<T>(
     env: &Env<'_>,
     relation: Oid,
@@ -253,8 +253,8 @@ fn reset_time(instance: &Instance, of: fn(&CumulativeStatistics) -> ResettableUs
     timestamp_or_null(super::io_statistics::with_default_reset_time(instance, total).reset_us)
 }
 
-/// `pg_stat_have_stats`. A relation or database has statistics as long as it exists, and a function from its first
-/// tracked call.
+/// `pg_stat_have_stats`. A relation or database has statistics as long as it exists. A function has them from its first
+/// tracked call on.
 fn have_statistics(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (kind, database) = (args[0].as_str()?, args[1].as_oid()?);
     let object = match &args[2] {
@@ -288,7 +288,8 @@ fn reset_relation(env: &Env<'_>, database: Oid, relation: Oid) -> PgResult<()> {
     with_read_stats(env, relation, |reads| reads.copy_from(&RelationReadStats::default())).map(drop)
 }
 
-/// Resets a relation's counters, and updates the reset time of its database, which is 0 for a shared catalog.
+/// Resets a relation's counters, and updates the reset time of its database. For a shared catalog, that database has
+/// OID 0.
 fn reset_one_relation(
     instance: &Instance,
     env: &Env<'_>,

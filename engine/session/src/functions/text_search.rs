@@ -45,8 +45,8 @@ pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "ts_token_type_byname": |env, context, args| call_parser_function("ts_token_type_byname", env, context, args);
 };
 
-/// Calls a parser function. A user-defined parser consists of the default parser's functions, so the default parser is
-/// substituted for it.
+/// Calls a text search parser function. A user-defined parser can only consist of the default parser's functions, so
+/// the default parser is always used in its place.
 fn call_parser_function(
     function: &str,
     env: &StatementEnv<'_>,

@@ -55,7 +55,8 @@ struct XmlMapper<'a> {
 
 /// The query, cursor, table, schema or database that is mapped to XML.
 struct MappedObject {
-    /// The XML names of the object's database, its schema and the object itself, where these apply.
+    /// The XML names of the object's database, its schema and the object itself. Any of these that the object does not
+    /// have is left out.
     path: Vec<String>,
     columns: Vec<(String, Oid)>,
     content: Content,

@@ -1,8 +1,8 @@
-//! Counts the calls, time and rows of statements while the history has an observer.
+//! Counts the calls, time and rows of statements while someone is viewing the activity history.
 //!
-//! Each session keeps its own counts, and the sampler sums them. A session recognizes a statement by its plan or by its
-//! shape, so it lexes each statement only once for this purpose. It uses the same text as the samples, so both group
-//! statements identically.
+//! Each session keeps its own counts, and the sampler sums them. A session recognizes a repeated statement by its plan
+//! or by its shape (its text without constants), so it lexes each statement only once for this purpose. It uses the
+//! same text as the activity samples, so counts and samples group statements identically.
 
 use super::latencies::SessionLatencies;
 use super::observation::{Observation, ObservedPlan};
@@ -18,17 +18,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The number of distinct statements for which a session keeps counts. At this number it clears them and starts again.
+/// The maximum number of distinct statements for which a session keeps counts. On reaching this number, the session
+/// clears its counts and starts again.
 const MAX_STATEMENTS_PER_SESSION: usize = 256;
-/// The maximum number of new distinct statements that are counted between two samples of the history. Further ones are
-/// counted together, under the default [`HistoryKey`].
+/// The maximum number of new distinct statements that are counted separately between two samples of the history.
+/// Further new statements are counted together, under the default [`HistoryKey`].
 const MAX_NEW_STATEMENTS: usize = 2000;
 /// Between two samples of the history, plans are captured automatically for at most this many new statements. Other
 /// plans are captured only on request.
 const MAX_NEW_PLANS: usize = 16;
 
-/// An instance's per-statement call counters, for the console's history. The sampler thread drops the counters that no
-/// session refers to.
+/// An instance's per-statement call counters, for the console's history. The thread that samples sessions drops the
+/// counters that no session refers to any more.
 #[derive(Default)]
 pub(crate) struct CallStatistics {
     pub(super) is_enabled: AtomicBool,
@@ -48,7 +49,7 @@ struct CounterTable {
 /// time of those waits.
 type CallCounts<T> = [T; 5];
 
-/// The counts that sessions have published for one statement since the last sample.
+/// The call counts that sessions have reported for one statement since the history's last sample.
 #[derive(Default)]
 struct StatementCounters {
     text: Arc<str>,
@@ -62,7 +63,7 @@ struct StatementCounters {
 #[derive(Default)]
 pub(crate) struct SessionCalls {
     statements: Vec<TrackedStatement>,
-    /// Indexes into `statements`, keyed by the address of the plan.
+    /// Indexes into `statements`, keyed by the memory address of the statement's plan.
     by_plan: FxHashMap<usize, usize>,
     by_shape: FxHashMap<u64, usize>,
     last_statement_index: usize,
@@ -133,7 +134,8 @@ impl CallStatistics {
 }
 
 impl SessionCalls {
-    /// Records how long the last statement's response was delayed until a write quorum had its commit.
+    /// Records how long the last statement's response was delayed while waiting for a write quorum to acknowledge its
+    /// commit.
     pub(crate) fn count_commit_wait(&mut self, wait: Duration) {
         let wait_us = wait.as_micros() as u64;
         self.add_to_last_statement([0, 0, 0, 1, wait_us]);

@@ -58,8 +58,8 @@ impl SessionLatencies {
         }
     }
 
-    /// Moves the counts into the instance's histogram. The last statement is left out while it is waiting for its
-    /// commit.
+    /// Moves the session's latency counts into the instance's histogram. The last statement is left out while it is
+    /// waiting for its commit to become durable.
     pub(crate) fn publish(&mut self, into: &mut LatencyHistogram, waits_for_commit: impl FnOnce() -> bool) {
         if let Some(last_us) = self.last_latency_us.filter(|_| !waits_for_commit()) {
             self.last_latency_us = None;

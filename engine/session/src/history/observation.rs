@@ -1,4 +1,5 @@
-//! The data that the sampler passes to the console's history each second. Constants are redacted from all texts.
+//! The data that the sampler passes each second to the console's activity history. Constants are redacted from all
+//! texts.
 
 use super::{HistoryKey, LatencyHistogram, plan_lines, redact};
 use crate::activity::Activity;
@@ -25,7 +26,7 @@ pub struct Observation {
     pub statements: FxHashMap<HistoryKey, ObservedStatement>,
     /// The number of transactions committed.
     pub commits: u64,
-    /// The number of responses that waited for a write quorum.
+    /// The number of responses to clients that had to wait for a write quorum to acknowledge a commit.
     pub commit_waits: u64,
     /// The total time of the waits for a write quorum.
     pub commit_wait_us: u64,
@@ -58,11 +59,12 @@ pub struct ObservedStatement {
     pub text: Arc<str>,
     /// The number of successful calls.
     pub calls: u64,
-    /// The total time of the calls, including planning and the wait for a write quorum.
+    /// The total time of the statement's calls, including planning and the wait for a write quorum.
     pub time_us: u64,
     /// The number of rows that the calls returned or changed.
     pub rows: u64,
-    /// The statement's plan, if the statement was sampled, is new, or was requested with [`Instance::request_plan`].
+    /// The statement's plan. It is captured if the statement was running during a sample, if it is new, or if the plan
+    /// was requested with [`Instance::request_plan`].
     pub plan: Option<ObservedPlan>,
 }
 
@@ -92,7 +94,7 @@ impl Observation {
 }
 
 impl Instance {
-    /// Makes the statement's next call capture its plan for an observation.
+    /// Makes the statement's next call capture its plan, for the next sample of the active sessions.
     pub fn request_plan(&self, statement: &HistoryKey) {
         self.call_statistics.request_plan(statement);
     }
@@ -122,7 +124,7 @@ impl Instance {
 }
 
 impl Session {
-    /// Excludes this session from the history's samples, so that viewing the history does not add to it.
+    /// Excludes this session from the samples of the activity history, so that viewing the history does not add to it.
     pub fn mark_as_observer(&self) {
         self.registration.activity.lock().is_console_monitor = true;
     }

@@ -6,7 +6,7 @@
 use redoubt_extensions::query_id;
 use redoubt_sql::lexer::{byte_range, lex};
 
-/// The text that starts the estimates after a node's title in a plan.
+/// The text that starts the cost estimates after a node's title in a line of EXPLAIN output.
 const ESTIMATES_PREFIX: &str = "  (cost=";
 
 /// Returns the query ID of a query string, and its text with constants replaced by parameters.

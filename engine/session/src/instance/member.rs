@@ -31,8 +31,8 @@ impl Instance {
         self.set_in_hot_standby("on");
     }
 
-    /// Starts process IDs at a random value. Sessions keep their process IDs when they move, so an instance that may
-    /// receive sessions must avoid collisions.
+    /// Starts process IDs at a random value. Sessions keep their process IDs when they move between instances, so an
+    /// instance that may receive sessions must avoid handing out the same IDs as the others.
     pub fn seed_process_ids(&self, random: u64) {
         self.next_process_id.store((random % u64::from(super::PROCESS_ID_LIMIT)) as u32, Ordering::Relaxed);
     }

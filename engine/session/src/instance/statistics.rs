@@ -28,7 +28,7 @@ pub(crate) struct CumulativeStatistics {
     pub io: [ResettableUsage; BACKEND_TYPES.len()],
     /// The checkpointer's totals. There are no checkpoints, so only the reset time is used.
     pub checkpointer: ResettableUsage,
-    /// The number of commits since the history's last sample.
+    /// The number of commits since the console's history last sampled the sessions.
     pub commits_since_sample: u64,
     pub latencies_since_sample: LatencyHistogram,
 }

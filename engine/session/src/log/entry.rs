@@ -273,8 +273,8 @@ impl<'a> LogEntry<'a> {
         columns.join(",") + "\n"
     }
 
-    /// Formats the entry as JSON, with PostgreSQL's keys in PostgreSQL's order, by which tools recognize the format.
-    /// Keys without a value are omitted.
+    /// Formats the entry as JSON. It uses PostgreSQL's keys in PostgreSQL's order, because tools recognize the format
+    /// by them. Keys without a value are omitted.
     fn format_json(&self, number: u64) -> String {
         fn to_json_value(value: Option<impl Into<serde_json::Value>>) -> Option<serde_json::Value> {
             value.map(Into::into)

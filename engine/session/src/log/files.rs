@@ -13,8 +13,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The state of `logging_collector`. It is process-wide, because the server's own log events are too. `tracing` must
-/// not be used while it is locked.
+/// The state of `logging_collector`. It is process-wide, because the server's own log events belong to no session.
+/// `tracing` must not be used while this is locked.
 static COLLECTOR: Mutex<Option<Collector>> = Mutex::new(None);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -155,8 +155,8 @@ pub(crate) fn apply_settings(settings: &Arc<Settings>) {
     });
 }
 
-/// Returns the prefix of this instance's log file names. Instances may share a directory, and their sessions' process
-/// IDs overlap.
+/// Returns the prefix of this instance's log file names. It keeps instances' files apart, because instances may share a
+/// log directory, and their sessions' process IDs overlap.
 pub(crate) fn name_prefix(settings: &Settings) -> String {
     match settings.text(Parameter::InstanceName) {
         name if !name.is_empty() && settings.bool(Parameter::LoggingCollector) => format!("{name}-"),

@@ -16,21 +16,21 @@ const LOG_TEMP_FILES_BIT: u8 = 2;
 /// text could consume a cancel request that is meant for the statement.
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
 
-/// The name and the parameters of a statement of the extended protocol.
+/// The name and the parameter values of an extended-protocol statement, as they appear in the log.
 type BindLogInfo = (String, Option<String>);
 
 /// A session's statement logging state. Only the session's own thread uses it.
 #[derive(Default)]
 pub(super) struct StatementLogState {
-    /// A bit mask of [`LOG_STATEMENTS_BIT`] and [`LOG_TEMP_FILES_BIT`] that says what the settings may log. While it is
-    /// 0, statements skip all other logging checks.
+    /// A bit mask of [`LOG_STATEMENTS_BIT`] and [`LOG_TEMP_FILES_BIT`] that says which kinds of logging the settings
+    /// may require. While it is 0, statements skip all other logging checks.
     enabled_bits: AtomicU8,
     /// Whether `log_transaction_sample_rate` selected the current transaction for logging. `sample_decided_us` is the
     /// timestamp of the message at which that was decided.
     is_sampled: AtomicBool,
     sample_decided_us: AtomicI64,
-    /// When the last logged duration ended. The duration of an Execute that directly follows its Bind is measured from
-    /// here, because that Execute has no arrival time of its own.
+    /// When the last logged duration ended. If an Execute directly follows its Bind, its duration is measured from this
+    /// time, because that Execute has no arrival time of its own.
     last_duration_end_us: AtomicI64,
 }
 
@@ -129,7 +129,8 @@ impl Session {
         state.enabled_bits.store(if has_statements { LOG_STATEMENTS_BIT | files } else { files }, Relaxed);
     }
 
-    /// If a transaction begins with this message, decides whether all of its statements are logged.
+    /// If the current client message begins a transaction, decides by `log_transaction_sample_rate` whether all of that
+    /// transaction's statements are logged.
     fn sample_transaction(&self) {
         let (state, now_us) = (&self.log_context.statement_log_state, self.info.statement_timestamp_us);
         let begins = self.is_between_transactions() || self.info.transaction_timestamp_us.get() == now_us;

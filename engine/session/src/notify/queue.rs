@@ -30,8 +30,8 @@ pub(super) struct Notification {
     pub commit_lsn: Lsn,
 }
 
-/// The queue of committed notifications, organised by channel. It has only the channels that have listeners, which are
-/// identified by their process IDs.
+/// The queue of committed notifications, organised by channel. It has only the channels that have listeners. Listeners
+/// are identified by their process IDs.
 #[derive(Default)]
 pub(super) struct Queue {
     channels: FxHashMap<ChannelKey, Channel>,

@@ -33,7 +33,7 @@ pub(super) enum Framing {
 pub(super) struct ChangeInfo<'a> {
     pub commit: &'a LoggedCommit,
     pub lsn: Lsn,
-    /// The ID of a replication origin or a subscription, or 0 for a local change.
+    /// The ID of the replication origin or subscription that the change came from, or 0 for a local change.
     pub origin: Oid,
 }
 
@@ -92,7 +92,8 @@ pub(super) fn logged_type(column: &Column) -> Oid {
 pub(super) struct Decoder {
     pub reader: ChangeReader,
     pub plugin: Box<dyn Plugin>,
-    /// Each table's last description as it was logged, and its number of columns.
+    /// For each table, the description most recently read from the change log, in its logged form, and the table's
+    /// number of columns.
     table_descriptions: FxHashMap<Oid, (Vec<u8>, usize)>,
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// The maximum number of samples. When it is reached, each new commit replaces the newest sample.
+/// The maximum number of unconfirmed commits that are tracked. When it is reached, each new commit replaces the most
+/// recently tracked one.
 const MAX_SAMPLES: usize = 1024;
 
 /// Tracks the lag of one of the three LSNs (write, flush, apply) that a client reports.

@@ -25,7 +25,8 @@ struct Wal2Json {
     layout: Layout,
     /// The tables that pass the options' filters.
     tables: FxHashMap<Oid, (Table, Vec<ColumnDetails>)>,
-    /// The LSN of the commit that is being decoded, and its JSON members selected by the options.
+    /// The LSN of the commit that is being decoded. The next field holds that commit's JSON members, as selected by the
+    /// options.
     commit_lsn: Option<Lsn>,
     transaction_members: JsonMembers,
     change_lsn: Lsn,

@@ -75,8 +75,8 @@ impl MovedLogin {
         }
     }
 
-    /// Returns the login request for the next instance. With `ignores_role_setting`, the currently stored `role`
-    /// setting is not applied.
+    /// Returns the request with which the session logs in to the instance that it moves to. With
+    /// `ignores_role_setting`, the `role` setting currently stored for the user or database is not applied.
     pub(super) fn to_session_start(&self, ignores_role_setting: bool) -> SessionStart {
         SessionStart {
             parameters: self.parameters.clone(),
@@ -89,7 +89,7 @@ impl MovedLogin {
         }
     }
 
-    /// Checks that the moved session's database and role names still refer to the same objects as at its login.
+    /// Checks that the moved session's database and role names still refer to the same objects as when it logged in.
     pub(super) fn check_same_identity(&self, facts: &SessionInfo) -> PgResult<()> {
         if self.identity != [facts.database, facts.login_oid, facts.user_oid()]
             || self.session_user_oid.is_some_and(|oid| oid != facts.session_user_oid())

@@ -119,8 +119,8 @@ impl MovedStatement {
     }
 }
 
-/// Whether an error means that DDL has made a formerly valid statement invalid. Such a statement fails when it is used,
-/// as it would without a move.
+/// Whether an error means that DDL has made a formerly valid prepared statement invalid. Such a statement fails when it
+/// is used, as it would if the session had not moved to another instance.
 fn is_caused_by_ddl(error: &PgError) -> bool {
     let state = error.code();
     state == code::INVALID_SCHEMA_NAME
@@ -147,8 +147,8 @@ impl Session {
     }
 
     /// For each prepared statement that DDL has invalidated, discards the saved time and settings under which its
-    /// literals were parsed. Such a statement would parse its literals again on its next use even if the session had
-    /// not moved.
+    /// literals were parsed. They are not needed, because such a statement would parse its literals again on its next
+    /// use even if the session had not moved to another instance.
     fn discard_outdated_constants(&self, moved: &mut [MovedStatement]) -> PgResult<()> {
         self.tx().start_transaction("read committed")?;
         let (scope, all) = (StatementScope::current(self.tx())?, self.prepared.borrow());

@@ -29,7 +29,8 @@ pub(super) struct TableMap {
     /// The subscription's tables, each with the LSN of its initial copy.
     initial_copy_lsns: FxHashMap<Oid, u64>,
     remote_tables: FxHashMap<Oid, RemoteTable>,
-    /// The target tables that the local transaction has locked, or `None` for a table that is not subscribed.
+    /// The local tables that the current local transaction has locked in order to apply changes to them. The value is
+    /// `None` for a table that is not subscribed.
     targets: FxHashMap<Oid, Option<TargetTable>>,
     /// The publisher's table whose change is being applied.
     pub current_remote_oid: Option<Oid>,
@@ -47,7 +48,7 @@ struct TargetTable {
     name: String,
     /// The local columns, in the publisher's order.
     columns: Vec<Attribute>,
-    /// The columns that identify a row, each with its equality operator if they form a unique key.
+    /// The columns that identify a row. If they form a unique key, each comes with its equality operator.
     key_columns: Vec<(usize, Option<String>)>,
 }
 

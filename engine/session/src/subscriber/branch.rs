@@ -56,7 +56,8 @@ pub(super) fn suspend_if_ahead_of_publisher(
         .hint("Drop the subscription, and copy the tables again."))
 }
 
-/// Resumes a suspended subscription at its slot's position, if ALTER SUBSCRIPTION ... SKIP has confirmed that position.
+/// Resumes a suspended subscription from its slot's position on the publisher, if the user has confirmed that position
+/// with ALTER SUBSCRIPTION ... SKIP.
 pub(super) fn resume(
     session: &mut Session,
     remote: &mut RemoteConnection,

@@ -1,5 +1,6 @@
-//! The initial copy of a subscription's tables. A temporary slot provides a snapshot and its LSN. Each table is
-//! committed together with that LSN, and earlier commits in the stream are skipped for that table.
+//! The initial copy of a subscription's tables. A temporary slot provides a snapshot and its LSN. Each table's rows are
+//! committed together with that LSN, and commits before that LSN in the replication stream are then skipped for that
+//! table.
 
 use super::worker::SubscriptionDefinition;
 use crate::session::Session;

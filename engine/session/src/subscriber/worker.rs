@@ -215,7 +215,7 @@ struct ApplyStream<'a> {
     final_lsn: Option<u64>,
     /// The end LSN of the last publisher transaction that has been applied but not committed locally.
     uncommitted_lsn: Option<u64>,
-    /// The publisher LSN before which all changes are durable locally.
+    /// The publisher's LSN before which all changes have been applied and are durable locally.
     applied_lsn: u64,
     last_feedback: (u64, Instant),
     applied_transaction_count: u64,

@@ -94,7 +94,8 @@ impl Cursor<'_> {
         Ok(FuncArg { name, value: self.parse_expr()? })
     }
 
-    /// Reinterprets a parsed call as the typed literal `typename(modifiers) 'string'`.
+    /// Reinterprets an already parsed function call as the type name of the typed literal `typename(modifiers)
+    /// 'string'`.
     fn call_as_typed_literal(&mut self, call: FuncCall) -> PgResult<Expr> {
         let pos = call.pos;
         let refuse = |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(pos)));

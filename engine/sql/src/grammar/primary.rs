@@ -125,7 +125,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// Whether a query starts after the upcoming run of opening parentheses.
+    /// Whether the next tokens are any number of opening parentheses followed by the start of a query.
     pub(super) fn at_query_after_parens(&self) -> bool {
         self.at_query_start_nth(self.count_leading_parens())
     }

@@ -474,7 +474,8 @@ impl Cursor<'_> {
         Ok(CteSearch { breadth_first, columns, sequence, pos })
     }
 
-    /// Parses a CYCLE mark value. It is a constant, but stored views write it with a cast.
+    /// Parses the TO or DEFAULT value of a CYCLE clause. The value must be a constant, but a cast is accepted too,
+    /// because stored views are written with one.
     fn parse_cycle_mark(&mut self) -> PgResult<Expr> {
         self.parse_expr_with_precedence(Precedence::UnaryMinus, super::expr::ExprMode::Full)
     }

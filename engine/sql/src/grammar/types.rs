@@ -32,7 +32,7 @@ impl TypeName {
         }
     }
 
-    /// Builds the name of a `pg_catalog` type that has its own grammar.
+    /// Builds the name of a `pg_catalog` type that is written with special syntax instead of by its catalog name.
     pub(crate) fn in_pg_catalog(name: &str, typmods: Vec<Expr>, pos: usize) -> TypeName {
         let part = |n: &str| Ident { name: n.into(), pos };
         TypeName::from_name(ObjectName { parts: vec![part("pg_catalog"), part(name)] }, typmods)

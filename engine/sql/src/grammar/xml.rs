@@ -117,8 +117,8 @@ impl Cursor<'_> {
         Ok(make_pg_catalog_call("xmltable", args, pos))
     }
 
-    /// Parses an XMLTABLE column into its name, type, NOT NULL flag (NULL for FOR ORDINALITY), whether it has a path,
-    /// the path, and the default.
+    /// Parses an XMLTABLE column into six values: its name, its type, its NOT NULL flag (NULL for a FOR ORDINALITY
+    /// column), whether it has a path, the path, and the default.
     fn parse_xml_column(&mut self) -> PgResult<[Expr; 6]> {
         let (pos, name) = (self.pos(), string_literal(self.parse_col_id()?));
         let counts = self.eat_seq(&["for", "ordinality"]);

@@ -17,8 +17,8 @@ pub struct BackslashSettings {
 }
 
 impl BackslashSettings {
-    /// Returns the text with `E` inserted before each plain constant that contains escapes. For each such constant,
-    /// calls `warn` with a warning and the new position of the opening quote.
+    /// Returns the text with `E` inserted before each plain string constant that contains backslash escapes. For each
+    /// such constant, calls `warn` with a warning and the position of its opening quote in the new text.
     ///
     /// # Errors
     /// Lexical errors; `22P06` for a forbidden `\'`; `0A000` for a `U&` string while plain constants allow escapes.

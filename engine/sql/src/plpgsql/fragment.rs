@@ -1,5 +1,5 @@
-//! SQL fragments inside PL/pgSQL bodies. The body parser only finds where each one ends; it is parsed later, once its
-//! role is known.
+//! SQL fragments inside PL/pgSQL bodies. The body parser only finds where each fragment ends. The fragment itself is
+//! parsed later, once its role is known.
 
 use super::tree::{Fragment, VariableRef};
 use crate::cursor::Cursor;
@@ -79,7 +79,7 @@ impl Cursor<'_> {
         self.read_fragment(ends, expected, "statement")
     }
 
-    /// Reads the fragment after PERFORM, including any leading hint comment.
+    /// Reads the SQL fragment after PERFORM, including any leading hint comment.
     pub(super) fn read_perform_fragment(&mut self) -> PgResult<Fragment> {
         let start = self.last_token_end();
         let fragment = self.read_sql_fragment(&[Terminator::Semicolon], ";")?;

@@ -83,8 +83,8 @@ impl Cursor<'_> {
         Ok(LoopSource::Integers { reverse, from: first, to, by })
     }
 
-    /// Parses the `cursor` or `cursor(arguments)` of a FOR loop over a cursor, if that form followed by LOOP is next.
-    /// It cannot be mistaken for a query.
+    /// Parses the source of a FOR loop over a cursor, `cursor` or `cursor(arguments)`, if it comes next and is followed
+    /// by LOOP. No query has that form, so the two cannot be confused.
     fn parse_for_loop_cursor(&mut self) -> PgResult<Option<LoopSource>> {
         let mut next = 1;
         if !matches!(self.peek(), Token::Word(_)) || self.at_any(&["select", "values", "with", "table"]) {

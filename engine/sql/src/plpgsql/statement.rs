@@ -268,8 +268,8 @@ impl Cursor<'_> {
         self.parse_comma_list(Self::parse_variable)
     }
 
-    /// Parses a plain SQL statement in a PL/pgSQL body. INTO is taken as PL/pgSQL's INTO clause, unless it belongs to
-    /// INSERT or MERGE.
+    /// Parses a plain SQL statement in a PL/pgSQL body. INTO is taken as PL/pgSQL's INTO clause, unless it is part of
+    /// INSERT INTO or MERGE INTO.
     fn parse_sql_statement(&mut self) -> PgResult<StatementKind> {
         let start = self.pos();
         if !matches!(self.peek(), Token::Word(_) | Token::LParen) {

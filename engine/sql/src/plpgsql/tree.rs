@@ -296,7 +296,7 @@ pub enum OpenSource {
 /// The direction of FETCH or MOVE.
 #[derive(Clone, Debug)]
 pub enum Direction {
-    /// A constant number of rows; negative moves backward.
+    /// Moves forward by a constant number of rows, or backward if the number is negative.
     Forward(i64),
     All,
     BackwardAll,

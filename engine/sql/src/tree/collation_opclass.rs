@@ -4,8 +4,8 @@
 
 use super::{DefElem, Ident, ObjectName, ObjectRef, TypeName};
 
-/// A statement on a collation, operator class or operator family. Classes and families are named with their access
-/// method.
+/// A statement on a collation, operator class or operator family. An operator class or family is identified by its name
+/// together with its access method.
 #[derive(Clone, Debug)]
 pub enum CollationOrOpclassStatement {
     /// A CREATE COLLATION statement. `FROM other` is represented as an option.

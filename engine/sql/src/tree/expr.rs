@@ -474,11 +474,13 @@ pub enum FrameExclude {
 /// A type name as written in a statement, before it is resolved.
 #[derive(Clone, Debug)]
 pub struct TypeName {
-    /// The possibly qualified name. Types with their own grammar appear as `pg_catalog.x`.
+    /// The possibly qualified type name. A type that is written with special syntax appears under its catalog name,
+    /// qualified with `pg_catalog`.
     pub name: ObjectName,
     /// The type modifiers in parentheses, such as 10 and 2 in `numeric(10, 2)`.
     pub typmods: Vec<Expr>,
-    /// The modifier of an interval that is restricted to some fields and has no precision. If set, `typmods` is empty.
+    /// The type modifier of an interval type that has a field restriction, such as `YEAR TO MONTH`, but no precision.
+    /// If set, `typmods` is empty.
     pub interval_typmod: Option<i32>,
     /// Array bounds, one per dimension, `None` for `[]`.
     pub array_bounds: Vec<Option<i32>>,
@@ -488,7 +490,7 @@ pub struct TypeName {
     pub pos: usize,
 }
 
-/// An expression in its stored form, which the analyzer reads.
+/// An already analyzed expression in the serialized form that the catalogs store. The analyzer deserializes it.
 #[derive(Clone, Debug)]
 pub struct StoredExpr {
     pub text: Arc<str>,

@@ -5,7 +5,8 @@ use super::{Expr, FuncCall, Ident, SubLink, TypeName};
 /// A constructor, predicate or query function of SQL/JSON, or JSON_TABLE.
 #[derive(Clone, Debug)]
 pub struct JsonExpr {
-    /// The leading keyword, which names the output column. `None` for a predicate.
+    /// The keyword that the construct starts with, which becomes the name of the output column. `None` for an IS JSON
+    /// predicate.
     pub name: Option<Ident>,
     /// The kind of expression, with its arguments.
     pub kind: JsonExprKind,
@@ -117,7 +118,8 @@ pub enum JsonPathQueryKind {
     Exists,
     /// A JSON value, as from JSON_QUERY.
     Query,
-    /// A scalar, as from JSON_VALUE. A JSON_TABLE column of a non-scalar type gets a JSON value instead.
+    /// A scalar result, as from JSON_VALUE. If a JSON_TABLE column of this kind has a non-scalar type, it receives a
+    /// JSON value instead.
     Value,
     /// The row number, for a FOR ORDINALITY column of JSON_TABLE.
     Ordinality,

@@ -222,7 +222,7 @@ pub struct ObjectRef {
     pub name: ObjectName,
     /// Argument types of a function or operator; `None` when they were left out.
     pub args: Option<Vec<FunctionParameter>>,
-    /// The table of a trigger, rule or policy, or the access method of an operator class.
+    /// The table that a trigger, rule or policy belongs to, or the access method that an operator class belongs to.
     pub parent: Option<ObjectName>,
 }
 

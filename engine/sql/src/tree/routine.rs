@@ -36,7 +36,8 @@ pub enum CreateType {
 pub struct CreateAggregate {
     pub or_replace: bool,
     pub name: ObjectName,
-    /// The parameters. `None` in the old syntax, whose definition has `basetype`.
+    /// The aggregate's parameters. `None` in the old CREATE AGGREGATE syntax, which gives the input type in the
+    /// `basetype` option.
     pub params: Option<Vec<FunctionParameter>>,
     /// How many arguments an ordered-set aggregate has before ORDER BY.
     pub direct_arg_count: Option<usize>,
@@ -164,7 +165,7 @@ pub struct AlterFunction {
     pub options: Vec<FunctionOption>,
 }
 
-/// A parameter, or an argument type of a reference to a function.
+/// A parameter in a function definition, or an argument type in a reference to an existing function.
 #[derive(Clone, Debug)]
 pub struct FunctionParameter {
     pub name: Option<Ident>,
@@ -235,7 +236,8 @@ pub struct CreateTrigger {
     pub for_each_row: bool,
     /// The WHEN condition, if any.
     pub condition: Option<Expr>,
-    /// The WHEN condition's references to OLD and NEW. Each is a flag that is true for NEW, and a byte offset.
+    /// The WHEN condition's references to OLD and NEW. Each is a pair of a flag (true for NEW, false for OLD) and a
+    /// byte offset.
     pub old_new_references: Vec<(bool, usize)>,
     pub function: ObjectName,
     pub args: Vec<String>,

@@ -267,7 +267,7 @@ pub struct AlterTable {
     pub if_exists: bool,
     pub relation: RelationName,
     pub commands: Vec<AlterTableCommand>,
-    /// Whether ALTER TYPE has CASCADE, so that typed tables of the type are altered as well.
+    /// Whether ALTER TYPE has CASCADE, so that tables created with `OF type` are altered as well.
     pub cascade: bool,
 }
 

@@ -238,7 +238,7 @@ pub enum UtilityStatement {
 /// The action of ALTER EXTENSION.
 #[derive(Clone, Debug)]
 pub enum AlterExtension {
-    /// UPDATE to the given version, or to the default version.
+    /// ALTER EXTENSION ... UPDATE, to the given version or, if `None`, to the default version.
     Update(Option<String>),
     SetSchema(Ident),
     /// Adds an object to the extension or removes it (ADD or DROP).
@@ -402,8 +402,8 @@ pub struct SequenceOption {
     pub pos: usize,
 }
 
-/// The kind and value of a sequence option. Numbers are kept as text, because they may exceed int8 and must then be
-/// rejected.
+/// The kind and value of a sequence option. Numbers are kept as text, so that a number too large for `int8` can be
+/// rejected later.
 #[derive(Clone, Debug)]
 pub enum SequenceOptionKind {
     As(TypeName),
@@ -469,7 +469,8 @@ pub struct Fetch {
     pub cursor: Ident,
 }
 
-/// The direction and count of FETCH or MOVE. Counts are as written, with `i64::MAX` for ALL.
+/// The direction and count of FETCH or MOVE. Each count is kept as it was written, and ALL is represented as
+/// `i64::MAX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchDirection {
     Forward(i64),
@@ -498,7 +499,7 @@ pub enum CopySource {
         name: ObjectName,
         columns: Vec<Ident>,
     },
-    /// COPY (query) TO. The statement carries the query's byte range.
+    /// A `COPY (query) TO` source. `statement` also holds the query's byte range in the query string.
     Query {
         statement: Box<Statement>,
     },

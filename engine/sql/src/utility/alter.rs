@@ -15,8 +15,8 @@ const RELATION_KINDS: &[(&[&str], ObjectType)] = &[
     (&["foreign", "table"], ObjectType::ForeignTable),
 ];
 
-/// Object types that ALTER identifies by a qualified name, each with its statement name for the "not implemented"
-/// error.
+/// Object types that ALTER identifies by a qualified name. Each has its keywords, and the statement name to show in a
+/// "not implemented" error.
 const NAMED_OBJECT_TYPES: &[(&[&str], (ObjectType, &str))] = &[
     (&["access", "method"], (ObjectType::AccessMethod, "ALTER ACCESS METHOD")),
     (&["collation"], (ObjectType::Collation, "ALTER COLLATION")),

@@ -1,4 +1,4 @@
-//! Lists of options: WITH (...), EXPLAIN (...), COPY's and others.
+//! Parsing of option lists, such as those of WITH (...), EXPLAIN (...) and COPY.
 
 use crate::cursor::Cursor;
 use crate::keywords::{self, KeywordCategory};
@@ -150,8 +150,8 @@ impl Cursor<'_> {
         DefElem { namespace: None, name: Ident { name: name.into(), pos }, value, pos }
     }
 
-    /// Consumes the keywords of one of the listed object types. Returns `None` if none of them starts here. A partial
-    /// match is a syntax error at the first word that differs.
+    /// Consumes the keywords of one of the listed object types. Returns `None` if no type's keywords start at the
+    /// cursor. A partial match is a syntax error at the first word that differs.
     pub(super) fn parse_object_type_keywords<T: std::marker::Copy>(
         &mut self,
         objects: &[(&[&str], T)],

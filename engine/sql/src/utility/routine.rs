@@ -129,7 +129,8 @@ impl Cursor<'_> {
         if mode == ParameterMode::In && self.eat("out") { ParameterMode::InOut } else { mode }
     }
 
-    /// Whether the next word is a parameter name, that is, whether a type or mode can start after it.
+    /// Whether the next word is a parameter's name rather than its type. It is a name if a type or a mode can start
+    /// after it.
     fn at_parameter_name(&self) -> bool {
         if !self.at_type_function_name() || !matches!(self.peek_nth(1), Token::Word(_)) {
             return false;

@@ -115,7 +115,7 @@ impl Cursor<'_> {
     }
 }
 
-/// Takes the INTO clause out of the leftmost SELECT, where the grammar allows it.
+/// Removes and returns the INTO clause of the query's leftmost SELECT, which is where the grammar allows it.
 fn take_into(query: &mut Query) -> Option<IntoClause> {
     match &mut query.body {
         QueryBody::Select(select) => select.into.take(),

@@ -51,10 +51,10 @@ macro_rules! logged_structs {
 
 /// The name of the output plugin `wal2json`, which needs [`ColumnDetails`].
 pub const WAL2JSON_PLUGIN: &str = "wal2json";
-/// The name of the output plugin `test_decoding`. Like `wal2json`, it outputs materialized views.
+/// The name of the output plugin `test_decoding`. Like `wal2json`, it also outputs changes to materialized views.
 pub const TEST_DECODING_PLUGIN: &str = "test_decoding";
 
-/// The change kinds. The kind is the first value of each change.
+/// The kinds of change in the change log. The kind is the first value of each encoded change.
 pub mod kind {
     /// The change kind of a table description: a [`Description`](super::Description) follows. If the database has a
     /// slot that uses [`WAL2JSON_PLUGIN`](super::WAL2JSON_PLUGIN), a list of [`ColumnDetails`](super::ColumnDetails)
@@ -66,8 +66,8 @@ pub mod kind {
     pub const TRUNCATION: u8 = b'T';
     /// The change kind of a logical decoding message: a [`Message`](super::Message) follows.
     pub const MESSAGE: u8 = b'M';
-    /// The change kind that marks a change as made by a replication origin. The OID of the origin or subscription
-    /// follows, and then the change itself, with its own kind.
+    /// The change kind that marks a change as made by a replication origin. It is followed by the OID of the origin or
+    /// subscription, and then by the change itself, which starts with its own kind.
     pub const ORIGIN: u8 = b'G';
     /// The change kind that volume formats up to 4 used to mark a change as made by a replication origin. Unlike
     /// `ORIGIN`, it is not followed by an OID.
@@ -149,9 +149,10 @@ logged_structs! {
         namespace: Oid,
         /// The type's unqualified name (`pg_type.typname`).
         name: Arc<str>,
-        /// The formatted name with its modifier, for a search path that includes the type's schema.
+        /// The type's formatted name with its modifier, for a search path that includes the type's schema.
         visible: Arc<str>,
-        /// The formatted name with its modifier, for any other search path.
+        /// The type's schema-qualified name with its modifier, for a search path that does not include the type's
+        /// schema.
         qualified: Arc<str>,
     }
 
@@ -159,9 +160,10 @@ logged_structs! {
     Membership {
         /// The publication's name.
         publication: Arc<str>,
-        /// The published actions: a subset of the letters I, U, D and T.
+        /// The kinds of change that are published, as letters: I (INSERT), U (UPDATE), D (DELETE) and T (TRUNCATE).
         actions: Arc<str>,
-        /// The table under whose name the changes are published.
+        /// The table under whose name the changes are published: the changed table itself, or one of its partition
+        /// ancestors.
         shown_as: Oid,
         /// The row filter, as SQL.
         filter: Option<Arc<str>>,
@@ -173,8 +175,8 @@ logged_structs! {
     RowChange {
         /// The table's OID.
         table: Oid,
-        /// The old row's replica identity, with NULL in the other columns. `None` for an update that does not change
-        /// the key.
+        /// The old row's replica identity columns, with NULL in the other columns. `None` for an update that does not
+        /// change the replica identity.
         old: Option<Vec<Datum>>,
         /// The new row.
         new: Option<Vec<Datum>>,

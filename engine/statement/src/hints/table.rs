@@ -1,5 +1,5 @@
-//! The hint table, `hint_plan.hints`. Extension version 1.5 identifies a statement by its text, and 1.8 by its query
-//! identifier.
+//! The hint table, `hint_plan.hints`. Version 1.5 of the extension identifies a statement in it by its text, and
+//! version 1.8 by its query identifier.
 
 use super::StatementTextSource;
 use crate::in_use::StatementOwner;
@@ -29,13 +29,14 @@ pub(crate) struct ClientText {
     text: Arc<str>,
     /// A byte offset in the text that lies within the current statement.
     statement_offset: usize,
-    /// The call depth of the statement. Routines that it calls have their own texts.
+    /// The function call depth at which the statement runs. The statements of routines that it calls have their own
+    /// texts.
     call_depth: u32,
 }
 
 impl Transaction<'_> {
-    /// Whether statements are looked up in the hint table. If so, plans must not be reused by statement text, because
-    /// the table may have changed.
+    /// Whether hints are looked up in `pg_hint_plan`'s hint table. If so, plans must not be reused by statement text,
+    /// because the hint table may have changed.
     #[inline]
     pub fn uses_hint_table(self) -> bool {
         self.settings.bool(Parameter::HintPlanEnableHintTable)
@@ -96,8 +97,8 @@ impl Transaction<'_> {
         Ok(found)
     }
 
-    /// Returns the hint table keys of the statement at byte offset `at`: its query identifier, and the normalized texts
-    /// that a row may use for it.
+    /// Returns the keys under which the statement at byte offset `at` is looked up in the hint table: its query
+    /// identifier, and the normalized texts by which a row of that table may identify it.
     fn hint_table_keys(self, text: &str, at: usize) -> PgResult<Option<(i64, Vec<String>)>> {
         let statements = propagate_transient(redoubt_sql::parse(text))?.unwrap_or_default();
         let statement = statements.iter().find(|statement| at < statement.text_range.end);

@@ -18,7 +18,7 @@ pub struct EvictedPlan {
 }
 
 /// The conditions under which a statement's names resolve as they did for an earlier plan. While they hold, replanning
-/// does not check USAGE on the schemas, just as running the earlier plan would not.
+/// does not check USAGE on the schemas, because running the earlier plan would not check it either.
 #[derive(Clone)]
 pub struct NameResolutionConditions {
     conditions: PlanConditions,
@@ -26,7 +26,7 @@ pub struct NameResolutionConditions {
 }
 
 impl NameResolutionConditions {
-    /// Whether the statement's names still resolve as they did for the earlier plan.
+    /// Whether the names in the statement still resolve to the same objects as when its evicted plan was built.
     pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
         self.conditions.are_unchanged(scope)
             && self.only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
@@ -64,8 +64,8 @@ impl CachedPlan {
 }
 
 impl EvictedPlan {
-    /// Rebuilds the plan without notices, locks or privilege checks. The next execution takes the locks and checks the
-    /// privileges.
+    /// Rebuilds an evicted plan, without sending notices, taking locks or checking privileges. The next execution takes
+    /// the locks and checks the privileges.
     ///
     /// Returns `None` if the settings have changed or planning fails. The statement is then planned like any other
     /// whose plan is stale.
@@ -101,8 +101,8 @@ impl Transaction<'_> {
 }
 
 impl StatementState {
-    /// Drops the plans cached by statement text, the foreign key action plans and the open tables. No statement may be
-    /// running.
+    /// Drops the session's cached plans for statement texts and for foreign key actions, and its cache of open tables.
+    /// No statement may be running.
     pub fn evict_caches(&self) {
         self.discard_plans();
         self.internal_plans.take();

@@ -1,4 +1,4 @@
-//! Caches the executor state of cached plans between runs, with their relations open.
+//! Caches the executor state of cached plans between runs, and keeps their relations open.
 
 use crate::scope::StatementScope;
 use parking_lot::Mutex;
@@ -123,7 +123,8 @@ impl StatementScope<'_> {
         execution
     }
 
-    /// Ends an execution. It is cached for reuse if its plan is cached and nothing has changed since it was created.
+    /// Ends an execution. Its executor state is kept for reuse if the plan is cached, and the catalogs, user and
+    /// settings have not changed since the state was created.
     pub(crate) fn release_execution(&self, mut execution: Box<Execution>) {
         let Some(slot) = self.tx.state.execution_cache.borrow().slot_for_plan(execution.plan()) else {
             return;

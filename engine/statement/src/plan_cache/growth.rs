@@ -1,5 +1,6 @@
-//! Invalidates a plan when a table that it scans has more than doubled in size. Statistics alone would not detect this,
-//! because no other session can analyze a temporary table or rows loaded by a running transaction.
+//! Invalidates a plan when a table that it scans has more than doubled in size. Changes to the statistics would not
+//! reveal all such growth, because no other session can analyze a temporary table or rows loaded by a running
+//! transaction.
 
 use crate::run::PlannedStatement;
 use crate::scope::StatementScope;
@@ -11,14 +12,15 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct TableSizeLimits {
     tables: Box<[(Arc<Relation>, u64)]>,
-    /// The partitions and inheritance children that the plan scans. They share one size limit, because otherwise a plan
-    /// over all of them would be rebuilt whenever any one grew.
+    /// The partitions and inheritance children that the plan scans. They share one limit on their total size, because
+    /// otherwise a plan over all of them would be rebuilt whenever any one of them grew.
     partitions: Box<[Arc<Relation>]>,
     max_partition_blocks: u64,
 }
 
 impl TableSizeLimits {
-    /// Computes the limits for a newly built plan. Planning has already looked up and opened its tables.
+    /// Computes the size to which each table may grow before a newly built plan is invalid. Planning has already looked
+    /// up and opened the plan's tables.
     pub(super) fn for_plan(scope: &StatementScope<'_>, planned: &PlannedStatement) -> TableSizeLimits {
         // No limits if replanning would evaluate a constant such as `'now'` again, or if the plan reads many
         // partitions, in which case custom plans are used instead.

@@ -14,8 +14,7 @@ pub(crate) const MAX_GENERIC_PLAN_PARTITIONS: usize = 8;
 /// The number of custom plans built before the generic plan is compared with them, as in PostgreSQL.
 pub const INITIAL_CUSTOM_PLAN_COUNT: u64 = 5;
 /// The number of executions after which a custom plan is built as a trial, because the parameter values may have
-/// changed. If the trial is better than the generic plan, the same number of following executions also get custom
-/// plans.
+/// changed. If the trial plan is better than the generic plan, this many further executions also get custom plans.
 const CUSTOM_PLAN_TRIAL_INTERVAL: u64 = 64;
 /// The assumed planning cost per range table entry.
 const PLANNING_COST_PER_TABLE: f64 = 5.0;
@@ -28,8 +27,8 @@ pub(super) struct CustomPlanStats {
     plan_count: u64,
     /// The total cost of the custom plans, including planning cost.
     total_cost: f64,
-    /// The number of upcoming executions that get a custom plan, even if none of those plans turns out better than the
-    /// generic plan.
+    /// The number of upcoming executions that get a custom plan as a trial, even if none of those plans turns out
+    /// better than the generic plan.
     trials_left: u64,
     executions_since_trial: u64,
 }
@@ -45,7 +44,8 @@ impl Default for CustomPlanStats {
     }
 }
 
-/// Precomputed cost properties of a generic plan, which every execution checks.
+/// The precomputed cost properties of a generic plan. They are checked at every execution to choose between it and a
+/// custom plan.
 pub(super) struct GenericPlanCost {
     is_always_expensive: bool,
     has_negligible_planning_cost: bool,
@@ -110,7 +110,7 @@ impl PlannedStatement {
         self.plan.is_parameter_sensitive || self.is_always_expensive()
     }
 
-    /// Whether the plan is expensive for all parameter values.
+    /// Whether the generic plan is expensive for all parameter values.
     fn is_always_expensive(&self) -> bool {
         let reads_table = |node: &PlanNode| matches!(node.kind, NodeKind::SeqScan(_));
         self.reads_many_partitions()

@@ -107,8 +107,8 @@ impl Settings {
         self.undo_stack.len()
     }
 
-    /// Undoes the setting changes on the undo stack, except for the first `changes` of them. This includes changes made
-    /// by a plain SET. Returns whether any were undone.
+    /// Undoes all setting changes on the undo stack except the oldest `changes` entries. Changes made by a plain SET
+    /// are undone too. Returns whether any were undone.
     pub fn undo_changes_after(&mut self, changes: usize) -> bool {
         if self.undo_stack.len() <= changes {
             return false;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The upper limit of `max_stack_depth`, the same as PostgreSQL's under the usual 8 MB stack limit.
 const MAX_STACK_KB: i64 = 7680;
-/// The upper limit of SCRAM iterations. Computing a verifier cannot be cancelled, so it must be quick.
+/// The maximum SCRAM iteration count. Computing a password verifier cannot be cancelled, so it must be quick.
 const MAX_SCRAM_ITERATIONS: i64 = 1_000_000;
 /// The locales that release 0.5.0 accepted.
 const LEGACY_LOCALE_NAMES: &[&str] = &["C", "en_US.UTF-8", "", "POSIX", "C.UTF-8"];

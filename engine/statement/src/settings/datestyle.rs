@@ -3,8 +3,8 @@
 
 use redoubt_functions::{DateFormat, DateOrder};
 
-/// Parses a list of keywords. A part that is not specified keeps its current value. The error is the unrecognized
-/// keyword.
+/// Parses the list of keywords in a `DateStyle` value. The output format or field order keeps its current value if the
+/// list does not specify it. The error is the unrecognized keyword.
 pub fn parse(text: &str, format: DateFormat, order: DateOrder) -> Result<(DateFormat, DateOrder), String> {
     let (mut new_format, mut new_order, mut order_named) = (format, order, false);
     for word in text.split(',') {

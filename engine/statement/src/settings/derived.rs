@@ -60,8 +60,8 @@ impl Settings {
             .insert(0, Arc::new(ValueCombination { values, derived: self.derived_settings() }));
     }
 
-    /// Updates the format settings and the search path after a parameter's base value (the one that RESET restores) has
-    /// changed. This also clears their cache, since a default may have changed.
+    /// Recomputes the format settings and the search path after a parameter's base value (the one that RESET restores)
+    /// has changed. Also clears `derived_settings_cache`, whose entries may rest on the old defaults.
     pub(super) fn refresh_after_base_change(&mut self) {
         self.derived_settings_cache.clear();
         self.refresh_derived();

@@ -20,7 +20,7 @@ impl Parameter {
         self.definition().name.starts_with("pg_hint_plan.")
     }
 
-    /// Returns the library that defines the parameter, if that library must be preloaded.
+    /// Returns the library that defines the parameter, if the parameter exists only when that library is preloaded.
     fn defining_library(self) -> Option<&'static str> {
         self.definition().name.starts_with("pgaudit.").then_some("pgaudit")
     }

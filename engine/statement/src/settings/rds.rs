@@ -26,8 +26,8 @@ pub(crate) fn may_rds_superuser_set(name: &str) -> bool {
 }
 
 impl Parameter {
-    /// Whether the parameter takes effect only from the server's configuration. Any session or role may still set the
-    /// name as a custom parameter, as in release 0.4.0.
+    /// Whether the parameter takes effect only when it is set in the server's configuration. A session or role may
+    /// still set the same name, but only as a custom parameter, as in release 0.4.0.
     pub fn is_server_config_only(self) -> bool {
         matches!(self, Parameter::RdsLogicalReplication | Parameter::RdsRestrictPasswordCommands)
     }
@@ -39,13 +39,13 @@ impl Settings {
         self.text(Parameter::WalLevel) == "logical" || self.bool(Parameter::RdsLogicalReplication)
     }
 
-    /// Returns the parameter that a session or role sets under this name, or `None` if that would be a custom
-    /// parameter.
+    /// Returns the built-in parameter that a session or a role setting changes by assigning to `name`. Returns `None`
+    /// if the assignment would set a custom parameter instead.
     pub(super) fn assignable_parameter(&self, name: &str) -> Option<Parameter> {
         self.defined_parameter(name).filter(|parameter| !parameter.is_server_config_only())
     }
 
-    /// Returns the parameter that SHOW displays for this name, or `None` if it displays a custom parameter.
+    /// Returns the built-in parameter that `SHOW name` displays, or `None` if it displays a custom parameter instead.
     pub(super) fn shown_parameter(&self, name: &str) -> Option<Parameter> {
         self.defined_parameter(name).filter(|parameter| {
             !parameter.is_server_config_only()
@@ -56,8 +56,8 @@ impl Settings {
         })
     }
 
-    /// Returns the value implied for `wal_level` or `rds.logical_replication`. Both report whether logical replication
-    /// is on, whichever of them enabled it.
+    /// Returns the value implied for `wal_level` or `rds.logical_replication`. Each of the two reports whether logical
+    /// replication is on, regardless of which of them enabled it.
     pub(super) fn implied_logical_wal_value(&self, parameter: Parameter) -> Option<&'static str> {
         match parameter {
             Parameter::WalLevel => self.has_logical_wal().then_some("logical"),

@@ -1,7 +1,8 @@
 //! Transfers a session's settings when the session moves to another instance.
 //!
 //! Values that came from the login or from SET are transferred, with their source and their reset value. All other
-//! values belong to the server. The new instance has its own, which the session takes on as it would in a reload.
+//! values come from the server's configuration. The new instance has its own values for those, which the session adopts
+//! as it would in a reload.
 
 use super::checks::{check_context, unrecognized_parameter_error};
 use super::value::{Value, show_without_unit};
@@ -13,16 +14,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize)]
 pub struct MovedSettings {
     parameters: Vec<MovedSetting>,
-    /// All custom parameters, since even one without a value is visible to SHOW.
+    /// All custom parameters, including those without a value, because SHOW accepts them too.
     custom: Vec<MovedSetting>,
     /// The role that RESET ROLE restores.
     pub login_role: String,
-    /// The reported parameters whose current values have been sent to the client.
+    /// The parameters that are reported through ParameterStatus and whose current values the client has already
+    /// received.
     known_to_client: Vec<(String, String)>,
     reported_path: Option<String>,
 }
 
-/// One transferred setting. `value` or `reset` is `None` if it comes from the server's configuration.
+/// One setting of a session that moves to another instance. The current value (`value`) and the value that RESET
+/// restores (`reset`) are each `None` if they come from the server's configuration.
 #[derive(Serialize, Deserialize)]
 struct MovedSetting {
     name: String,
@@ -90,8 +93,8 @@ impl Settings {
         }
     }
 
-    /// Replaces the settings of a new login with those of a session that moved here from another instance. `server` has
-    /// the server settings that the login started from.
+    /// Replaces the settings of a new login with those of a session that moved here from another instance. `server`
+    /// holds the server's settings that the new login was initialized from.
     ///
     /// # Errors
     /// Fails if this instance does not know a parameter or rejects its value.
@@ -181,8 +184,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Queues a ParameterStatus report for each parameter whose current value the client does not have. Called after a
-    /// session has moved here from another instance.
+    /// Queues a ParameterStatus report for each parameter whose current value the client has not been told. Called
+    /// after a session has moved here from another instance.
     pub fn restore_reports(&mut self, moved: &MovedSettings) {
         let is_known = |parameter: Parameter| {
             let (name, value) = (parameter.definition().name, self.show_parameter(parameter));
@@ -197,7 +200,7 @@ impl Settings {
     }
 
     /// Whether a parameter is transferred when its session moves to another instance. The role settings are not, since
-    /// they need their own checks, nor are transaction modes, which end with the transaction.
+    /// they need their own checks. Neither are the transaction modes, which end with the transaction.
     fn is_transferred_in_move(&self, parameter: Parameter) -> bool {
         let definition = parameter.definition();
         !matches!(definition.context, Context::Internal | Context::Postmaster | Context::Sighup)
@@ -235,7 +238,7 @@ impl Settings {
     }
 }
 
-/// Whether a value from this source belongs to the session, and not to the server.
+/// Whether a setting value from this source was chosen for this session, rather than by the server's configuration.
 fn is_session_source(source: SettingSource) -> bool {
     !matches!(source, SettingSource::Default | SettingSource::ConfigurationFile | SettingSource::CommandLine)
 }

@@ -112,7 +112,7 @@ impl SessionSettings {
         self.0.borrow().undo_len()
     }
 
-    /// Undoes the setting changes on the undo stack, except for the first `changes` of them. See
+    /// Undoes the setting changes on the undo stack, except for the oldest `changes` entries. See
     /// [`Settings::undo_changes_after`].
     pub fn undo_changes_after(&self, changes: usize) -> bool {
         self.0.borrow_mut().undo_changes_after(changes)

@@ -24,7 +24,7 @@ static PARAMETERS_BY_NAME_LENGTH: LazyLock<Vec<Vec<Parameter>>> = LazyLock::new(
 });
 
 impl Parameter {
-    /// Whether the parameter exists in the cluster's version. If not, it keeps its default.
+    /// Whether the parameter exists in the cluster's PostgreSQL version. If not, it always has its default value.
     pub fn exists(self) -> bool {
         self.exists_in_version(PostgresVersion::current())
     }
@@ -43,8 +43,8 @@ impl Parameter {
         }
     }
 
-    /// Looks up a parameter by name in a version. A renamed parameter is also found by its original name, which
-    /// functions, roles and databases may have stored.
+    /// Looks up a parameter by name in a PostgreSQL version. A renamed parameter is also found by its original name,
+    /// which may be stored in the settings of functions, roles and databases.
     pub(super) fn by_name_in_version(version: PostgresVersion, name: &str) -> Option<Parameter> {
         let candidates = PARAMETERS_BY_NAME_LENGTH.get(name.len())?;
         let find = |version| {
@@ -62,13 +62,13 @@ impl Parameter {
 
 impl Settings {
     /// Returns the configuration file and command line assignments that were ignored because they are valid only in
-    /// another version.
+    /// another PostgreSQL version.
     pub fn ignored_assignments(&self) -> &[String] {
         &self.ignored_assignments
     }
 
-    /// Whether an assignment is valid in any supported version. Configuration files are read before the volume's
-    /// version is known, and remain after an upgrade.
+    /// Whether a parameter assignment is valid in any supported PostgreSQL version. Configuration files are read before
+    /// the volume's version is known, and remain after an upgrade.
     pub(super) fn is_valid_in_some_version(&self, name: &str, text: &str) -> bool {
         PostgresVersion::ALL.into_iter().any(|version| {
             Parameter::by_name_in_version(version, name).is_some_and(|parameter| {

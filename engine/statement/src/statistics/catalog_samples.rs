@@ -1,5 +1,6 @@
-//! In-memory statistics for system catalogs that have not been analyzed. Tools query the catalogs right after creating
-//! their tables, so a catalog is sampled when a query on it is planned, and again when its size has changed by a fifth.
+//! In-memory statistics for system catalogs that have not been analyzed. Client tools query the catalogs right after
+//! creating their tables, before any ANALYZE could run. So a catalog is sampled when a query on it is first planned,
+//! and again when its size has changed by a fifth.
 
 use super::counters::TableKey;
 use super::sampling::AnalyzedColumn;
@@ -17,7 +18,8 @@ use std::sync::Arc;
 
 /// The statistics target for sampled catalogs: the maximum number of most common values and of histogram bins.
 const STATISTICS_TARGET: usize = 50;
-/// The sample size. A query waits for the sample, so it is smaller than ANALYZE's and does not grow with the catalog.
+/// The number of rows sampled from a catalog. A query has to wait while the sample is taken, so the sample is smaller
+/// than ANALYZE's and does not grow with the catalog.
 const SAMPLE_ROWS: usize = 3000;
 const SAMPLE_BLOCKS: usize = 512;
 /// The maximum number of cached samples, across all databases.

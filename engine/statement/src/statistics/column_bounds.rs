@@ -1,4 +1,5 @@
-//! Lets a function get a summary of all of a column's values, such as their bounding box, without reading them.
+//! Lets a function get a summary of all of a column's values, such as their bounding box, without reading the table's
+//! rows.
 
 use crate::scope::StatementScope;
 use redoubt_catalog::acl::Privileges;

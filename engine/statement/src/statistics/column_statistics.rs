@@ -157,8 +157,8 @@ fn most_common_runs<'r>(
     candidates
 }
 
-/// Returns how many of the candidates, most common first, are significantly more common than the remaining values: by
-/// more than two standard deviations of a hypergeometric distribution.
+/// Returns how many of the candidate values, which are sorted most common first, are significantly more common than the
+/// remaining values. Significant means by more than two standard deviations of a hypergeometric distribution.
 fn count_significant(
     sample: &ColumnSample<'_>,
     rows: usize,
@@ -309,7 +309,8 @@ mod tests {
         assert_eq!((statistics.null_fraction, statistics.n_distinct), (1.0, 0.0));
     }
 
-    /// For uniform draws from a known number of values, the distinct estimate is within a factor of two.
+    /// Tests that, for uniform draws from a known number of values, the estimated number of distinct values is within a
+    /// factor of two.
     #[test]
     fn distinct_values_of_uniform_draws() {
         let mut state = 42u64;

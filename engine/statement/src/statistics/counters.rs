@@ -1,5 +1,5 @@
-//! Counts how much tables have changed since they were last vacuumed and analyzed. The writer periodically saves the
-//! counters in the volume, and the next writer starts from them.
+//! Counts how much tables have changed since they were last vacuumed and analyzed. The writer instance periodically
+//! saves the counters in the storage volume, so that the next writer starts from them after a restart or failover.
 
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_access::{CounterRecord, SavedCounters};
@@ -16,7 +16,8 @@ pub type TableKey = (Oid, Oid);
 pub struct TableActivity {
     /// The total row changes since the statistics were reset.
     pub total_changes: ChangeCounts,
-    /// Dead row versions: those created since the last vacuum, plus those that it could not remove.
+    /// The number of dead row versions: those created since the last vacuum, plus those that the vacuum could not
+    /// remove.
     pub dead_rows: u64,
     /// Rows inserted since the last vacuum.
     pub inserted_since_vacuum: u64,
@@ -37,7 +38,7 @@ pub struct MaintenanceRuns {
     pub count: u64,
     /// The time of the last run, if any.
     pub last_run_at_us: Option<i64>,
-    /// The total duration of the runs. This is not saved in the volume.
+    /// The total duration of the runs. It is kept only in memory, and is not saved in the storage volume.
     pub total_duration_us: u64,
 }
 
@@ -65,8 +66,8 @@ pub struct TableCounters {
 
 #[derive(Default)]
 struct Shard {
-    /// Each table's counters, with whether the table is in `changed_tables`. The flag saves a lookup in that set on
-    /// commit.
+    /// Each table's counters, with a flag that says whether the table is in `changed_tables`. The flag saves a lookup
+    /// in that set on commit.
     tables: FxHashMap<TableKey, (TableActivity, bool)>,
     /// The tables whose counters were changed or removed since the last [`TableCounters::take_changed_tables`].
     changed_tables: BTreeSet<TableKey>,
@@ -116,7 +117,7 @@ impl TableCounters {
         }
     }
 
-    /// Marks a table as changed, so that autovacuum examines it in its next round.
+    /// Records that a table has changed, so that autovacuum examines it in its next round.
     pub fn mark_changed(&self, table: TableKey) {
         self.shard(table).changed_tables.insert(table);
     }
@@ -136,8 +137,8 @@ impl TableCounters {
         tables
     }
 
-    /// Returns the tables changed since the last call, sorted by database. Also writes their counters to `saved`, and
-    /// removes the counters of removed tables from it.
+    /// Returns the tables whose counters changed since the last call, sorted by database. If `saved` is given, also
+    /// brings it up to date: copies the changed counters into it, and deletes the entries of removed tables.
     pub fn take_changed_tables(&self, mut saved: Option<&mut SavedCounters>) -> Vec<TableKey> {
         let mut changed = Vec::new();
         for shard in &self.shards {

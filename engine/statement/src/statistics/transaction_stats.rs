@@ -13,7 +13,8 @@ use std::time::Duration;
 pub struct TransactionStats {
     /// Whether the session is an autovacuum worker.
     pub is_autovacuum: bool,
-    /// The stack of running tracked functions, each with the time spent in the tracked functions that it has called.
+    /// The stack of running functions that `track_functions` covers, each with the time spent in the tracked functions
+    /// that it has called.
     pub(super) call_stack: Vec<(Oid, Duration)>,
     /// This transaction's call statistics for tracked functions.
     pub function_calls: FxHashMap<Oid, super::calls::FunctionCallStats>,
@@ -26,7 +27,7 @@ pub struct TransactionStats {
 #[derive(Clone, Copy, Default)]
 struct TableChanges {
     changes: ChangeCounts,
-    /// The changes made before the first TRUNCATE, which apply if it is rolled back.
+    /// The row changes made before the first TRUNCATE. They are counted if the TRUNCATE is rolled back.
     before_truncate: Option<ChangeCounts>,
 }
 
@@ -54,7 +55,7 @@ impl TransactionStats {
         all
     }
 
-    /// Merges the changes of the committed subtransactions at this depth and deeper into their parent.
+    /// Merges the row change counts of the committed subtransactions at this depth and deeper into their parent's.
     pub fn merge_into_parent(&mut self, depth: usize) {
         while self.changes_by_level.len() > depth.max(1) {
             for (table, inner) in self.changes_by_level.pop().unwrap_or_default() {
@@ -82,7 +83,7 @@ impl Transaction<'_> {
 
     /// Adds the changes of an ended transaction (depth 0), or of an aborted subtransaction, to the shared counters.
     pub fn publish_changes(self, depth: usize, is_committed: bool) {
-        /// The capacity of the per-table map of change counts that is retained for the next transaction.
+        /// The map of change counts by table is reused by the next transaction. This is the capacity that it may keep.
         const RETAINED_CAPACITY: usize = 14;
         let mut ledger = self.state.transaction_stats.borrow_mut();
         ledger.merge_into_parent(depth + 1);
@@ -119,8 +120,8 @@ impl Transaction<'_> {
         level.shrink_to(RETAINED_CAPACITY);
     }
 
-    /// Records a vacuum: the dead rows that it left and, in `live`, the live rows and its duration. A vacuum that
-    /// rewrote the table passes `None` and is not counted as a run.
+    /// Records a vacuum. `dead` is the number of dead rows that it left, and `live` holds the number of live rows and
+    /// the vacuum's duration. A vacuum that rewrote the table passes `None` for `live` and is not counted as a run.
     pub fn count_vacuum(self, table: TableKey, live: Option<(f64, Duration)>, dead: u64) {
         self.session_info.shared.table_counters.update_activity(table, |counted| {
             (counted.dead_rows, counted.inserted_since_vacuum) = (dead, 0);
@@ -132,7 +133,7 @@ impl Transaction<'_> {
         });
     }
 
-    /// Records an analyze that found `rows` rows. That count includes this transaction's changes, which are not yet in
+    /// Records an ANALYZE that found `rows` rows. That count includes this transaction's changes, which are not yet in
     /// the shared counters.
     pub fn count_analyze(self, table: TableKey, rows: f64, spent: Duration) {
         let ledger = self.state.transaction_stats.borrow();

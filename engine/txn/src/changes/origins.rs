@@ -17,7 +17,7 @@ pub(super) struct OriginProgress {
     before_lsn: u64,
     after_lsn: u64,
     /// Whether the subscription may have continued in another branch of this volume (such as the history that a restore
-    /// discarded), and so advanced the publisher's slot.
+    /// discarded), in which case it may have advanced the publisher's replication slot.
     #[serde(default)]
     is_branched: bool,
 }
@@ -79,7 +79,7 @@ impl TxnManager {
         Ok(written)
     }
 
-    /// Removes the progress of subscriptions that no longer exist.
+    /// Removes the replication progress of subscriptions that no longer exist.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -94,7 +94,8 @@ impl TxnManager {
 }
 
 impl Txn {
-    /// Advances a subscription's progress if this transaction commits. Only one transaction at a time may do this.
+    /// Advances a subscription's replication progress if this transaction commits. Only one transaction at a time may
+    /// do this.
     ///
     /// # Errors
     /// Returns any error from the volume.

@@ -11,12 +11,12 @@ use super::ring::{self, ChangeLogPosition, Item, LoggedCommit, corrupt_log_error
 use super::{CHANGE_HEADER_BYTES, ChangeLogCursor, SlotDefinition, slots};
 use crate::{TxnManager, Xid, XidState};
 
-/// The end of the change log at some point in time. All commits before it are durable.
+/// The end of the change log at some point in time. All commits before this end are durable.
 #[derive(Clone, Copy)]
 pub struct LogEnd {
     pub(super) cursor: ChangeLogCursor,
-    /// The LSN of the end of the change log. The commits before `cursor` end at or before it, and all others start
-    /// above it.
+    /// The LSN of the end of the change log. Every commit before `cursor` ends at or below this LSN, and every other
+    /// commit starts above it.
     pub lsn: Lsn,
 }
 
@@ -41,10 +41,10 @@ impl ChangeReader {
         Ok(Self { relation: txns.space().existing_relation(ring::RELATION_KEY)?, txns, slot, cursor })
     }
 
-    /// Returns the next commit before `end`, unless it ends after `up_to`.
+    /// Returns the next commit before `end`, or `None` if that commit ends after `up_to`.
     ///
     /// # Errors
-    /// `55000` if it has been overwritten, or an error from the volume.
+    /// `55000` if that part of the change log has been overwritten, or an error from the volume.
     pub fn next_commit(&mut self, end: &LogEnd, up_to: Lsn) -> PgResult<Option<LoggedCommit>> {
         let mut place = self.cursor.place;
         while place < end.cursor.place {
@@ -74,7 +74,8 @@ impl ChangeReader {
         Ok(None)
     }
 
-    /// Calls `visit` for each change of the commit that was just returned, except those of aborted subtransactions.
+    /// Calls `visit` for each change of the commit that [`ChangeReader::next_commit`] just returned, except those of
+    /// aborted subtransactions.
     ///
     /// # Errors
     /// Same as [`ChangeReader::next_commit`], or an error from `visit`.

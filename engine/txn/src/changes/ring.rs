@@ -17,7 +17,8 @@ pub(super) const RELATION_KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
 /// The size of the special area: the page's sequence number and the next block.
 const SPECIAL_BYTES: usize = 12;
 const NEXT_BLOCK_OFFSET: u16 = 8;
-/// The size of a change log item's header: its kind, and the position of the same transaction's previous item.
+/// The size of a change log item's header, which holds the item's kind and the position of the same transaction's
+/// previous item.
 const ITEM_HEADER_BYTES: usize = 15;
 const COMMIT_INFO_BYTES: usize = 36;
 
@@ -35,17 +36,18 @@ pub(super) struct ChangeLogPosition {
 pub struct LoggedCommit {
     /// The committed transaction, or [`Xid::INVALID`] for a non-transactional change.
     pub xid: Xid,
-    /// The LSN reported to clients. It is above those of earlier commits, and below the LSN of the commit record.
+    /// The LSN that is reported to replication clients for this commit. It is above the LSNs of earlier commits, and
+    /// below the LSN of the commit record.
     pub lsn: Lsn,
     /// The commit time, in microseconds since 2000-01-01.
     pub time_us: i64,
     pub(super) database: u32,
-    /// The first page of the change log that may hold changes of transactions that commit later.
+    /// The first page of the change log that may hold changes of transactions that commit after this one.
     pub(super) oldest_needed_page: u64,
 }
 
 impl LoggedCommit {
-    /// Returns the LSN that a client confirms once it has received the transaction.
+    /// Returns the LSN that a replication client confirms once it has received this transaction.
     pub fn end_lsn(&self) -> Lsn {
         self.lsn.next()
     }
@@ -60,7 +62,7 @@ pub(super) struct PageRing {
     pub(super) oldest_page_number: u64,
 }
 
-/// An encoded item to append to the tail page, which must have space for it.
+/// An encoded item to append to the last page of the change log, which must have space for it.
 pub(crate) struct NewItem<'a> {
     ring: &'a PageRing,
     pub(crate) bytes: Vec<u8>,

@@ -28,7 +28,8 @@ pub struct SlotDefinition {
     pub database: u32,
     /// Whether the slot is dropped with its session. A temporary slot is never stored in the volume.
     pub is_temporary: bool,
-    /// Whether the client requested that the slot survive a failover. Every slot stored in the volume does so anyway.
+    /// Whether the client requested that the slot survive a failover. Every slot stored in the volume survives one
+    /// regardless of this flag.
     #[serde(default)]
     pub failover: bool,
 }
@@ -38,7 +39,7 @@ pub struct SlotDefinition {
 pub struct SlotStatistics {
     /// The number of commits read.
     pub transaction_count: u64,
-    /// The total size in bytes of the changes in the commits that were read.
+    /// The total size in bytes of the changes in the commits that were read through the slot.
     pub change_bytes: u64,
     /// When the counters were last reset.
     pub reset_time_us: Option<i64>,
@@ -65,7 +66,7 @@ pub(super) struct Slot {
     pub(super) definition: SlotDefinition,
     block: Option<BlockNo>,
     confirmed_lsn: Option<u64>,
-    /// The position before the first commit that has not been confirmed.
+    /// The position in the change log just before the first commit that the client has not confirmed.
     pub(super) cursor: ChangeLogCursor,
     #[serde(default)]
     history: history::BranchHistory,
@@ -82,7 +83,7 @@ pub(super) struct Slot {
     pub(super) waker: Option<Arc<dyn Fn() + Send + Sync>>,
 }
 
-/// An acquired slot, which no other session can use or drop until this handle is dropped.
+/// An acquired replication slot, which no other session can use or drop until this handle is dropped.
 pub struct AcquiredSlot {
     txns: TxnManager,
     /// The slot's name, plugin and database.
@@ -106,7 +107,7 @@ impl TxnManager {
         state.slots.values().map(status).collect()
     }
 
-    /// Whether a database has a slot that can still be read.
+    /// Whether a database has a replication slot that can still be read.
     pub fn database_has_slot(&self, database: u32) -> bool {
         let state = self.inner.change_log.state.lock();
         state.slots.values().any(|slot| slot.definition.database == database && !state.is_invalidated(slot))
@@ -225,7 +226,7 @@ impl AcquiredSlot {
         pool.wait_durable(written).map(|()| snapshot)
     }
 
-    /// Starts a new slot at the position of another.
+    /// Starts this new replication slot at the position of the slot named `other`.
     ///
     /// # Errors
     /// `42704` if the other slot does not exist, `55000` if it cannot be read, or an error from the volume.
@@ -242,12 +243,12 @@ impl AcquiredSlot {
         self.txns.space().pool().wait_durable(written)
     }
 
-    /// Returns the confirmed LSN. The client has received all commits that end at or before it.
+    /// Returns the slot's confirmed LSN. The client has received all commits that end at or before it.
     pub fn confirmed_lsn(&self) -> Lsn {
         Lsn::new(self.lock_slot().confirmed_lsn.unwrap_or(0))
     }
 
-    /// Returns a reader that starts at the confirmed position.
+    /// Returns a change log reader that starts at the position that the slot's client has confirmed.
     ///
     /// # Errors
     /// `55000` if that position has been overwritten.
@@ -257,12 +258,13 @@ impl AcquiredSlot {
         ChangeReader::new(self.txns.clone(), self.definition.clone(), cursor)
     }
 
-    /// Registers `wake` to be called once, at the next logged commit, under the log's lock.
+    /// Registers `wake` to be called once, when the next commit is added to the change log. It is called under the
+    /// change log's lock.
     pub fn wake_at_next_commit(&self, wake: Arc<dyn Fn() + Send + Sync>) {
         self.lock_slot().waker = Some(wake);
     }
 
-    /// Returns the current end of the log, after waiting until it is durable.
+    /// Returns the current end of the change log, after waiting until it is durable.
     ///
     /// # Errors
     /// Same as [`AcquiredSlot::reader`]. Also fails if this instance is fenced.
@@ -330,8 +332,8 @@ impl AcquiredSlot {
         })
     }
 
-    /// Writes the slot to the volume with a new position. The redo record is appended before any change log page that
-    /// the slot no longer needs can be reused.
+    /// Writes the replication slot to the volume with a new position. The redo record is appended first, and only then
+    /// can the change log pages that the slot no longer needs be reused.
     fn store(&self, state: &mut ChangeLogState, cursor: ChangeLogCursor, confirmed: Lsn) -> PgResult<Lsn> {
         let (space, name) = (self.txns.space(), &self.definition.name);
         state.check_not_invalidated(name)?;

@@ -11,7 +11,7 @@ use crate::commit_record::mark_time;
 
 const RELATION_KEY: RelKey = RelKey::main(REPLICATION_STATE_NODE);
 
-/// A stored slot or origin. The variant and field names are part of the on-disk format.
+/// A stored replication slot or replication origin. The variant and field names are part of the on-disk format.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Record {
     Slot(Slot),

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 /// The time after which a lock wait no longer counts as contention, if no other wait has ended meanwhile.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
-/// The time after which a lock wait no longer counts as contention if its own queue has not moved, even if other waits
-/// are ending.
+/// The time after which a lock wait no longer counts as contention if its own queue has not moved, even if waits in
+/// other queues are ending.
 const MAX_COUNTED_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -23,7 +23,8 @@ pub(super) struct CountedWait<'a> {
     contention: &'a LockContention,
     start: Instant,
     last_ended_wait_count: usize,
-    /// The time at which [`CountedWait::recheck`] is next due, or `None` once the wait no longer counts as contention.
+    /// The time at which [`CountedWait::recheck`] is next due, or `None` once the lock wait no longer counts toward the
+    /// measure of lock contention.
     pub(super) recheck_at: Option<Instant>,
 }
 

@@ -45,7 +45,7 @@ pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Ba
     None
 }
 
-/// Whether a holder of the lock `start` is itself waiting for that lock, directly or through the holders of other
+/// Whether a holder of the lock `start` is itself waiting for that same lock, directly or through the holders of other
 /// locks. If not, none of the lock's waiters can be in a deadlock. This test is cheap, because it examines no wait
 /// queue.
 fn is_awaited_by_a_holder(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
@@ -63,7 +63,7 @@ fn is_awaited_by_a_holder(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> b
 struct QueueReordering<'a, 'b> {
     shards: &'a mut [MutexGuard<'b, Shard>],
     start: &'a Arc<Backend>,
-    /// The soft edges whose waiter must be moved ahead of its blocker.
+    /// The soft edges (waits caused only by queue order) whose waiter must be moved ahead of its blocker.
     reversed_edges: Vec<WaitEdge>,
     /// The original order of each modified queue.
     original_queues: Vec<(LockTag, Vec<Waiter>)>,
@@ -116,7 +116,8 @@ impl QueueReordering<'_, '_> {
         true
     }
 
-    /// Returns a cycle through the caller, or through a backend whose queue position has changed.
+    /// Returns a cycle of waits that passes through the backend that is running the deadlock check, or through a
+    /// backend whose queue position has changed.
     fn remaining_cycle(&self) -> Option<Vec<WaitEdge>> {
         let moved = self.reversed_edges.iter().flat_map(|edge| [&edge.waiter, &edge.blocker]);
         moved.chain([self.start]).find_map(|backend| find_cycle(self.shards, backend))
@@ -164,7 +165,8 @@ fn find_path_to_start(
     false
 }
 
-/// Returns the outgoing edges of `waiter`, omitting those that are not needed to find a path to `start`.
+/// Returns the edges from `waiter` to the backends that it waits for, omitting those that are not needed to find a path
+/// to `start`.
 fn outgoing_edges(
     shards: &[MutexGuard<'_, Shard>],
     waiter: &Arc<Backend>,

@@ -20,7 +20,8 @@ struct HeldModes {
     session_counts: [u32; 9],
     /// The modes with a nonzero session count.
     session_modes: LockModeSet,
-    /// The modes that are in the shared table; the others are on the fast path.
+    /// The modes that are recorded in the shared lock table. The other modes are held on the fast path, which only this
+    /// backend records.
     shared_table_modes: LockModeSet,
 }
 
@@ -43,19 +44,21 @@ impl HeldModes {
     }
 }
 
-/// The result of a local release, which determines whether the shared table must be updated.
+/// The result of releasing a lock in the backend's own records, which determines whether the shared lock table must be
+/// updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReleaseResult {
-    /// The lock is still held, so the shared table is unchanged.
+    /// The backend still holds the lock, so the shared lock table is unchanged.
     StillHeld,
-    /// The lock was on the fast path, so the shared table is unchanged.
+    /// The lock was held on the fast path, so the shared lock table is unchanged.
     FastPath,
     /// The lock must be removed from the shared table.
     SharedTable,
 }
 
 impl HeldLocks {
-    /// If the mode is already held, records that it is also held with the given scope, and returns true.
+    /// If `mode` is already held on `tag`, records that it is also held with the given scope, and returns true.
+    /// Otherwise returns false.
     pub(super) fn acquire_if_already_held(&mut self, tag: LockTag, mode: LockMode, scope: LockScope) -> bool {
         let Some(held) = self.by_tag.get_mut(&tag) else { return false };
         if !held.modes().contains(mode) {
@@ -153,7 +156,8 @@ impl HeldLocks {
         all.filter(|&(_, _, count)| count > 0).collect()
     }
 
-    /// Returns the transaction's locks, or `None` if the session also holds a lock on one of the same objects.
+    /// Returns the locks that the transaction holds, or `None` if one of the same objects is also locked at session
+    /// level.
     pub(crate) fn transferable_locks(&self) -> Option<Vec<(LockTag, LockMode)>> {
         let is_free = |tag: &LockTag| self.by_tag[tag].session_counts.iter().all(|count| *count == 0);
         self.acquisition_order.iter().map(|(_, tag, mode)| is_free(tag).then_some((*tag, *mode))).collect()

@@ -14,7 +14,7 @@ pub type LongWaitCallback = Arc<dyn Fn(LongWait) + Send + Sync>;
 pub struct LongWait {
     /// The log message, naming the process, the lock, and the time waited.
     pub message: String,
-    /// The process IDs of the lock's holders and waiters, unless the lock has been granted.
+    /// The process IDs of the lock's holders and of its waiters, or `None` if the lock has been granted.
     pub holders_and_queue: Option<(Vec<i32>, Vec<i32>)>,
     /// The row that is being waited for, if any.
     pub row: Option<RowWait>,

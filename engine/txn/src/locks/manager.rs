@@ -43,7 +43,8 @@ pub struct LockManager {
 
 #[derive(Default)]
 struct StrongLockSlot {
-    /// The number of strong locks held or requested. While it is nonzero, weak locks use the shared table.
+    /// The number of strong locks held or requested. While it is nonzero, weak locks must use the shared lock table
+    /// instead of the fast path.
     count: AtomicU32,
     /// The LSN of the latest commit that released a strong lock. Transactions that take the lock afterwards depend on
     /// that commit becoming durable.
@@ -209,8 +210,8 @@ impl LockManager {
         self.lock_shard(tag).entry(tag).and_modify(|lock| lock.change_owner(backend));
     }
 
-    /// Terminates the sessions that hold a conflicting lock. Used at promotion, because a replica's sessions were not
-    /// aware of the locks of prepared transactions.
+    /// Terminates the sessions that hold a conflicting lock. Used when a read replica is promoted, because its sessions
+    /// took their locks without knowing of those held by prepared transactions.
     pub(crate) fn terminate_conflicting_sessions(&self, tag: LockTag, mode: LockMode) {
         self.backends.for_each(|other| {
             if other.has_session() && other.held_locks.lock().holds_conflicting_mode(tag, mode) {
@@ -254,7 +255,8 @@ impl LockManager {
         result
     }
 
-    /// Wakes the waiters for these transactions. The transaction table must already record their end.
+    /// Wakes the backends that are waiting for these transactions. The in-memory transaction table must already record
+    /// that they have ended.
     pub(crate) fn wake_transaction_waiters(&self, xids: &[Xid]) {
         if xids.is_empty() {
             return;
@@ -400,7 +402,7 @@ impl LockManager {
         backend.held_locks.lock().reassign_to_parent(depth);
     }
 
-    /// Updates the shared state after a backend has released a lock locally.
+    /// Updates the state shared between backends, after a backend has removed a lock from its own list of held locks.
     fn release_shared_state(
         &self,
         backend: &Backend,
@@ -436,9 +438,9 @@ impl LockManager {
         }
     }
 
-    /// Makes a lock's new holder depend on the commits that released the lock, which may not be durable yet: locks are
-    /// released as soon as a commit is appended. Releases of weak locks are not tracked, so the holder of a strong lock
-    /// depends on all commits so far.
+    /// Makes a lock's new holder depend on the commits that released the lock. They may not be durable yet, because
+    /// locks are released as soon as a commit record is appended. Releases of weak locks are not tracked, so the holder
+    /// of a strong lock depends on all commits so far.
     fn depend_on_releasing_commits(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
         let slot = self.strong_lock_slot(tag);
         let released = if mode == LockMode::AccessShare {

@@ -1,5 +1,6 @@
-//! The wait queue for a row, which is the tuple lock of the awaited version, as in PostgreSQL. When that version is
-//! replaced, the first waiter moves the others to the newest version, in order and without waking them.
+//! The wait queue for a row. As in PostgreSQL, it is the queue of the tuple lock on the row version that is being
+//! waited for. When that version is replaced, the first waiter moves the others to the newest version's queue, in order
+//! and without waking them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -41,7 +42,7 @@ impl<'a> TupleLock<'a> {
     }
 
     /// Waits until this backend is first in the wait queue for the row version `tag`, which other transactions have
-    /// locked, or in the queue for a later version of the row.
+    /// locked. If the backend is moved to the queue for a later version of the row, waits until it is first there.
     ///
     /// # Errors
     /// Same as [`LockManager::acquire`].
@@ -82,9 +83,9 @@ impl<'a> TupleLock<'a> {
         }
     }
 
-    /// Releases the held tuple lock, and moves the waiters whose modes pass `is_blocked` from its queue to the queue of
-    /// `to`. Also adds `caller_waiter` to that queue. Both shards stay locked throughout, so a waiter is always visible
-    /// in some queue.
+    /// Releases the held tuple lock, and moves those of its waiters for whose lock mode `is_blocked` returns true to
+    /// the queue of `to`. Also adds `caller_waiter` to that queue. Both shards of the lock table stay locked
+    /// throughout, so a waiter is always visible in some queue.
     fn requeue(&mut self, to: LockTag, caller_waiter: Option<Waiter>, is_blocked: impl Fn(LockMode) -> bool) {
         let from = self.held_tag.take();
         let (mut target, mut source) = self.locks.lock_shard_pair(to, from.unwrap_or(to));

@@ -17,11 +17,13 @@ use crate::xid::Xid;
 /// default `deadlock_timeout`.
 const EAGER_DEADLOCK_CHECK_WAITERS: usize = 8;
 const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of waits to follow from one backend to the next, when checking early for a deadlock over rows.
+/// The maximum number of waits to follow from one backend to the next, when checking for a deadlock over rows before
+/// `deadlock_timeout` has expired.
 const MAX_WAIT_CHAIN_LENGTH: usize = 24;
 
-/// A backend's current or most recent lock wait. It begins and ends under the lock of the tag's shard. Moving to a
-/// later version of a row starts a new wait; in PostgreSQL, too, the timeouts restart at each version.
+/// A backend's current or most recent lock wait. A wait begins and ends while the lock table shard of its tag is
+/// locked. Moving to a later version of a row starts a new wait; in PostgreSQL, too, the timeouts restart at each
+/// version.
 #[derive(Clone, Copy)]
 pub(crate) struct LastWait {
     pub(super) tag: LockTag,
@@ -110,7 +112,8 @@ impl LockManager {
         None
     }
 
-    /// Leaves the queue if `reason` returns an error, unless the lock has been granted in the meantime.
+    /// Calls `reason`, and leaves the lock's wait queue if it returns an error. Does nothing if the lock has been
+    /// granted in the meantime.
     fn abandon_wait(&self, backend: &Backend, reason: impl FnOnce() -> PgResult<()>) -> PgResult<()> {
         let (tag, mut shard) = loop {
             let tag = backend.last_wait().tag;

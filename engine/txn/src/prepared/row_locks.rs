@@ -31,7 +31,8 @@ pub struct RowVersion {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct LockedTile(u32, u32, u16, RowLockMode, Bitmap);
 
-/// Lists the row locks of a transaction that is being prepared. It must hold a snapshot at `horizon`.
+/// Lists the row locks of a transaction that is being prepared. The transaction must hold a snapshot at the LSN
+/// `horizon`.
 pub(super) fn list_row_locks(
     txn: &Txn,
     horizon: Lsn,
@@ -76,7 +77,7 @@ pub(super) fn has_key_share_lock(record: &PrepareRecord) -> bool {
     locked_tiles(record).any(|(_, _, mode)| mode == RowLockMode::KeyShare)
 }
 
-/// Reacquires the row locks in a record, for the backend of its transaction.
+/// Reacquires the row locks listed in a prepared transaction's record, on behalf of that transaction's backend.
 pub(super) fn restore_row_locks(
     txns: &TxnManager,
     backend: &Backend,

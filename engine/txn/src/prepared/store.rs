@@ -50,7 +50,7 @@ pub(super) struct PrepareRecordStore {
 }
 
 impl PrepareRecordStore {
-    /// Appends a record to the log, and returns its blocks and its end LSN.
+    /// Writes a prepare record to the volume, and returns the blocks that store it and the end LSN of the write.
     pub(super) fn write(&self, space: &Space, record: &PrepareRecord) -> PgResult<(Vec<BlockNo>, Lsn)> {
         let bytes = serde_json::to_vec(record).expect("a record has only lists, strings and numbers");
         let (blocks, mut end) = (self.allocate(space, bytes.len().div_ceil(CHUNK_BYTES))?, Lsn::ZERO);
@@ -73,7 +73,8 @@ impl PrepareRecordStore {
         self.free_blocks.lock().extend(blocks);
     }
 
-    /// Reads the complete records of open transactions, each with its blocks, and lists all other blocks as unused.
+    /// Reads the complete prepare records of the transactions for which `is_open` returns true, each with the blocks
+    /// that store it. Lists all other blocks as unused.
     pub(super) fn read(space: &Space, is_open: impl Fn(Xid) -> PgResult<bool>) -> PgResult<StoreContents> {
         let mut contents = StoreContents::default();
         let Some(relation) = space.relation(RELATION_KEY)? else { return Ok(contents) };

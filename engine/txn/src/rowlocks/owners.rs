@@ -1,7 +1,7 @@
 //! Each backend's list of its row locks, and the operations that transfer or release them.
 //!
 //! A subtransaction's ID is higher than its parent's. So the locks of a subtransaction and its descendants are those
-//! with an ID at least as high as its own, which are at the end of the list.
+//! whose transaction ID is at least the subtransaction's, and they are at the end of the list.
 
 use std::collections::hash_map::Entry;
 use std::sync::atomic::Ordering;
@@ -79,7 +79,8 @@ impl RowLocks {
         }
     }
 
-    /// Reassigns the locks of the committed subtransactions of `parent` to `parent`, so that they share its bitmaps.
+    /// Reassigns the row locks held by the committed subtransactions of `parent` to `parent` itself, so that they are
+    /// stored in the same bitmaps as its own.
     pub(crate) fn merge_into_parent(&self, backend: &Backend, parent: Xid) {
         let mut owned = backend.row_locks.lock();
         while let Some((xid, tiles)) = owned.pop_if_xid_at_least(Xid::new(parent.get() + 1)) {

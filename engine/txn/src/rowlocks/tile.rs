@@ -40,7 +40,7 @@ impl RowTile {
         (tile, TilePosition { word: word.into(), bit: 1 << bit })
     }
 
-    /// Returns the first row position in this group, from which [`RowTile::containing_row`] yields the same group
+    /// Returns the first row position in this tile. Passing it to [`RowTile::containing_row`] yields the same tile
     /// again.
     pub(crate) fn first_row(self) -> RowKey {
         RowKey { node: self.node, block: self.first_block, slot: self.first_slot }

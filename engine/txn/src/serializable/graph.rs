@@ -22,7 +22,7 @@ const MAX_COMMITTED_READERS: usize = 512;
 /// summary. It keeps the earliest commit that overwrote data read by any of them, and conservatively assumes that
 /// conflict for all of them.
 const MAX_COMMITTED_WRITERS: usize = 100_000;
-/// The LSN that represents an event that has not happened.
+/// The LSN that stands for an event that has not happened yet, such as the commit of an open transaction.
 const NEVER_LSN: Lsn = Lsn::MAX;
 
 #[derive(Default)]
@@ -112,8 +112,8 @@ impl ConflictGraph {
         self.open_txns.insert(serial.id, member);
     }
 
-    /// Assumes the worst conflicts for a prepared transaction, whose actual conflicts were lost with the previous
-    /// writer.
+    /// Assumes the worst possible read-write conflicts for a prepared transaction, because its actual conflicts were
+    /// only in the previous writer instance's memory.
     pub(super) fn assume_worst_conflicts(&mut self, id: u64) {
         self.update_txn(id, |member| {
             (member.min_commit_lsn, member.earliest_conflict_out) = (Lsn::ZERO.next(), Lsn::ZERO)
@@ -385,8 +385,8 @@ impl ConflictGraph {
     }
 }
 
-/// Whether `commit` has happened at or before `position`, another transaction's LSN in the serial order. Only such a
-/// commit can complete a cycle of conflicts back to that transaction.
+/// Whether the commit LSN `commit` is at or before `position`, which is another transaction's place in the serial
+/// order. Only such a commit can complete a cycle of conflicts back to that transaction.
 fn commits_at_or_before(commit: Lsn, position: Lsn) -> bool {
     commit != NEVER_LSN && commit <= position
 }

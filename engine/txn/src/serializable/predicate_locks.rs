@@ -66,7 +66,8 @@ pub enum WriteTarget<'a> {
 pub struct LockPromotionLimits {
     /// The limit on row locks for one page.
     pub max_per_page: usize,
-    /// The limit on row and page locks for one table, or on searches of one index.
+    /// The maximum number of row and page locks on one table, or of locked searches on one index, before they are
+    /// promoted to a coarser lock.
     pub max_per_relation: usize,
 }
 
@@ -129,7 +130,8 @@ impl PredicateLockSet {
         }
     }
 
-    /// Promotes to a lock on the whole table if any lock is on a relation file that is not in `current`.
+    /// Replaces the predicate locks on `table` with one lock on the whole table, if any of them is on a relation file
+    /// that is not in `current`.
     pub(super) fn promote_locks_on_old_files(&mut self, table: TableId, current: &[RelNode]) {
         if let Some(entry) = self.tables.get_mut(&table) {
             entry.take_if(|parts| parts.keys().any(|node| !current.contains(node)));

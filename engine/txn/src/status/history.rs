@@ -1,7 +1,7 @@
-//! Stores the summaries of truncated status pages, in a second fork of their relation.
+//! Stores the summaries of truncated commit status pages, in a second fork of the status relation.
 //!
-//! Each page's special area holds a status block number. Its items are the summaries of that block and the following
-//! ones.
+//! The special area of each summary page holds the block number of a status page. The summary page's items are the
+//! summaries of that block and the following ones.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use super::{block_for_xid, status_access_error, status_bits};
 use crate::manager::TxnManager;
 
 const RELATION_KEY: RelKey = RelKey { node: TRANSACTION_STATUS_NODE, fork: Fork::Overflow };
-/// The number of completed status pages that are not truncated, so that salvaging a damaged volume can still find the
-/// time of its last commit.
+/// The number of completed status pages that are left untruncated, so that salvaging a damaged volume can still find
+/// the time of the volume's last commit.
 const RETAINED_BLOCKS: BlockNo = 2;
 /// The maximum number of status pages that one call truncates.
 const TRUNCATE_BATCH_BLOCKS: BlockNo = 256;

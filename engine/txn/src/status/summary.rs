@@ -10,10 +10,10 @@ use super::{STATUS_BITS_BYTES, STATUS_COMMITTED, XIDS_PER_PAGE, is_committed};
 
 const BITMAP_BYTES: usize = STATUS_BITS_BYTES / 2;
 /// The number of status page summaries that the cache holds, which covers half a billion transactions. The cache takes
-/// 512 KiB if all of them have committed, and 64 MiB at worst.
+/// 512 KiB if all of those transactions have committed, and 64 MiB at worst.
 const CACHE_ENTRIES: usize = 16384;
 /// The number of accesses to a status page after which a summary of it is built. Building one costs as much as many
-/// accesses, so it is not done every time.
+/// accesses, so it is not done on every access.
 const ACCESSES_PER_SUMMARY_BUILD: u8 = 32;
 
 /// A run-length encoding of a status page. It lists, in ascending order, the transaction indexes (`u16`) at which the
@@ -75,7 +75,8 @@ impl SummaryCache {
         Some(entry.summary.has_committed(index)).filter(|has_committed| *has_committed || entry.is_final)
     }
 
-    /// Counts an access to a status page that a summary would have avoided, and returns whether to build one now.
+    /// Counts an access to a status page that a summary of the page would have avoided, and returns whether to build
+    /// that summary now.
     pub(super) fn should_build_summary(&self, block: BlockNo) -> bool {
         self.slot(block)
             .access_count

@@ -1,7 +1,7 @@
 //! Subtransactions and the assignment of their IDs.
 //!
-//! IDs ascend in the order in which a transaction's levels get them, and a parent gets its ID first. So the IDs of a
-//! subtransaction and its descendants are all those from its own ID on.
+//! IDs are assigned in ascending order, and a parent gets its ID before its children. So among a transaction's IDs,
+//! those of an open subtransaction and its descendants are exactly the ones at or above its own ID.
 
 use std::sync::atomic::Ordering;
 
@@ -13,7 +13,8 @@ use crate::status::fits_one_commit;
 use crate::xid::Xid;
 
 impl Txn {
-    /// Assigns an ID to each open level that has none, and returns the innermost level's ID.
+    /// Assigns a transaction ID to the transaction and each open subtransaction that has none, and returns the ID of
+    /// the innermost one.
     #[cold]
     pub(super) fn assign_xids(&self, for_writing: bool) -> PgResult<Xid> {
         let mut state = self.state.lock();

@@ -263,7 +263,7 @@ fn a_soft_deadlock_is_resolved_by_reordering() {
     });
 }
 
-/// PostgreSQL's isolation test `deadlock-soft-2`: one waiter has to overtake two.
+/// PostgreSQL's isolation test `deadlock-soft-2`: one waiter has to move ahead of two others in the queue.
 #[test]
 fn a_soft_deadlock_that_takes_two_reversals() {
     let txns = open(&MemVolume::new());
@@ -290,7 +290,7 @@ fn a_soft_deadlock_that_takes_two_reversals() {
     });
 }
 
-/// The last waiter closes two cycles, and reordering a queue breaks only one of them.
+/// Tests a wait that completes two deadlock cycles, of which reordering a queue breaks only one.
 #[test]
 fn a_hard_deadlock_behind_a_soft_one() {
     let txns = open(&MemVolume::new());

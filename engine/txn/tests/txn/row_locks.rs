@@ -132,8 +132,8 @@ fn a_pruned_version_leaves_its_slot_unlocked() {
     assert_eq!(blockers(&other, row_key(0, 2), Update), [holder.xid().unwrap()]);
 }
 
-/// The deletion of a parent row must see a child row whose commit is not durable yet, even if the parent was updated in
-/// between.
+/// Tests that a transaction that deletes a parent row sees a child row whose commit is not durable yet, even if the
+/// parent was updated in between.
 #[test]
 fn the_release_of_a_key_share_lock_carries_over_to_the_next_version() {
     let volume = MemVolume::new();

@@ -267,8 +267,9 @@ fn a_crash_at_any_point_aborts_uncommitted_transactions_and_reuses_no_xid() {
     }
 }
 
-/// With several writers and readers, every snapshot is a prefix of the commits in LSN order, a connection's snapshots
-/// never move backwards, and no snapshot can see what a horizon allows to be removed.
+/// Tests, with several writers and readers, that every snapshot is a prefix of the commits in LSN order, that a
+/// connection's snapshots never move backwards, and that no snapshot sees a row version that a horizon allows to be
+/// removed.
 #[test]
 fn every_snapshot_is_a_prefix_of_the_commits() {
     let volume = MemVolume::new();

@@ -1,8 +1,8 @@
 //! Retains unarchived log on the storage nodes, so that the next writer can still archive it.
 //!
-//! Idle nodes coalesce their log into page images, up to the read floor. The pin holds the read floor at the end of the
-//! archived log, and releases it before the nodes run out of space. It has its own thread, because the archiver thread
-//! may hang in a store request.
+//! Idle nodes coalesce their log into page images, up to the read floor. To prevent that, a pin holds the read floor at
+//! the end of the archived log, and releases it before the nodes run out of space. The pin has its own thread, because
+//! the archiver thread may hang in a request to the object store.
 
 use std::io;
 use std::ops::Range;
@@ -26,7 +26,7 @@ const LONG_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// six copies of a page, each with a block of padding.
 const LOG_BYTES_PER_RECORD: usize = 160 << 10;
 
-/// Holds the read floor at the end of the archived log until its last clone is dropped.
+/// Holds back the read floor at the end of the archived log, until the last clone of this handle is dropped.
 #[derive(Clone)]
 pub struct LogPin(Arc<AtomicU64>);
 

@@ -1,4 +1,5 @@
-//! An archive session: the archiver's work from the time that it lists the object store until the next failure.
+//! An archive session: the archiver's work from the time that it lists the object store's contents until the next
+//! failure.
 
 mod scrub;
 
@@ -29,17 +30,19 @@ pub(super) use scrub::ScrubState;
 /// runs whenever the archive has grown by a fixed fraction of its size limit.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
 const MAINTENANCE_RUNS_PER_LIMIT: u32 = 32;
-/// How many objects of a full base backup are read back before an incremental backup is based on it.
+/// How many objects of a full base backup are read back, to check them, before an incremental backup uses it as its
+/// parent.
 const PARENT_PARTS_TO_CHECK: usize = 64;
 /// How many log objects are archived between two checks for objects to merge.
 const OBJECTS_PER_MERGE_CHECK: u64 = 16;
 /// The maximum number of record batches in one log object. Each object costs several round trips, so objects grow while
 /// there is a backlog.
 const MAX_BATCHES_PER_OBJECT: usize = 4;
-/// The upload time up to which the archiver keeps increasing the size of log objects during a backlog.
+/// During a backlog, the archiver keeps increasing the size of log objects as long as an upload takes no longer than
+/// this.
 const FAST_UPLOAD_TIME: Duration = Duration::from_secs(1);
-/// The archiver's polling interval while it has a backlog. It is short because throttled writes rarely wake the
-/// archiver.
+/// The archiver's polling interval while it has a backlog. It is short because writes are throttled during a backlog,
+/// and so rarely wake the archiver.
 const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct ArchiveSession<'a> {
@@ -55,7 +58,7 @@ pub(super) struct ArchiveSession<'a> {
     /// running, some of those objects may still use another key.
     master_key_id: Option<KeyId>,
     head_updater: HeadUpdater,
-    /// The archiver next looks for log objects to merge when it has archived this many objects in total.
+    /// The total number of archived objects at which the archiver next looks for log objects to merge.
     next_merge_check_count: u64,
     unmergeable_objects: BTreeSet<ObjectName>,
     /// How many record batches the next log object may contain.
@@ -205,8 +208,8 @@ impl<'a> ArchiveSession<'a> {
         self.folder.update_owner(|owner| owner.heartbeat = heartbeat)
     }
 
-    /// Responds to the pending requests that can be completed. No response is sent before a base backup exists to
-    /// restore from.
+    /// Responds to the pending requests that can be completed. No response is sent until the archive has a base backup
+    /// to restore from.
     fn complete_requests(&mut self, requests: &mut Vec<PendingRequest>) -> Result<()> {
         let is_copying = self.backup.is_some();
         let is_due = |(request, _): &PendingRequest| !(is_copying && request.is_base_backup());
@@ -254,7 +257,8 @@ impl<'a> ArchiveSession<'a> {
         self.archive_config_files()
     }
 
-    /// Reads the clock, and records any clock jumps in the archived log.
+    /// Reads the clock and returns the reading. Any clock jumps that were detected are first marked in the archived
+    /// log.
     fn current_stamp(&mut self) -> Result<ClockStamp> {
         let (now, clock) = (self.worker.read_clock(), &self.worker.clock_jump_detector);
         let owed = || clock.borrow().next_pending_stamp();
@@ -318,7 +322,8 @@ impl<'a> ArchiveSession<'a> {
         Ok(Some(all))
     }
 
-    /// Records a gap in the archived log up to `vdl`. Used when the next records are no longer available anywhere.
+    /// Marks a gap in the archived log, up to `vdl`. Used when the next records to archive are no longer available
+    /// anywhere.
     fn record_gap_up_to(&mut self, vdl: Lsn) -> Result<()> {
         self.folder.put(ObjectName { upto: vdl, ..self.new_object_name(ObjectKind::Gap) }, &[])?;
         tracing::warn!(
@@ -432,7 +437,7 @@ impl<'a> ArchiveSession<'a> {
         }
     }
 
-    /// Starts or resumes a base backup at part `name.part`.
+    /// Starts or resumes a base backup at the part (page range) `name.part`.
     fn resume_backup(&mut self, name: ObjectName) -> Result<()> {
         let (pages, OwnedFolder { store, catalog, .. }) = (self.pages_in_use()?, &self.folder);
         self.backup = match name.parent {
@@ -542,7 +547,7 @@ impl<'a> ArchiveSession<'a> {
         }
     }
 
-    /// Returns a new, unique object name positioned at the end of the archived log.
+    /// Returns a new, unique object name whose LSNs are those of the end of the archived log.
     fn new_object_name(&self, kind: ObjectKind) -> ObjectName {
         let serial = self.worker.next_object_serial.replace(self.worker.next_object_serial.get() + 1);
         let (PointInTime { lsn, time }, epoch) = (self.archived_end, self.worker.volume.volume_epoch());

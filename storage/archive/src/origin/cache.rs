@@ -203,7 +203,7 @@ impl SlotTable {
         part
     }
 
-    /// Evicts the least recently used page range that is not pinned, and returns its slot.
+    /// Evicts the least recently used page range that is not pinned, and returns its slot in the temporary file.
     fn evict(&mut self) -> Option<u64> {
         let idle = self.parts.iter().filter(|(_, part)| Arc::strong_count(part) == 1);
         let number = *idle.min_by_key(|(_, part)| part.last_used_tick.load(Relaxed))?.0;

@@ -1,7 +1,8 @@
 //! Heads: copies of the archived log, sorted by page, that make clones and backtracks fast. Each base backup has a
-//! head, which is an [`Origin`] inside the archive to which the writer keeps applying the log. Its earlier indexes are
-//! kept as checkpoints, so a clone or backtrack reads only the log after the last checkpoint before its target. Nothing
-//! depends on a head unless a clone has a retention hold on it, so a head without one is removed at any sign of damage.
+//! head, which is an [`Origin`] (a point-in-time image) inside the archive to which the writer keeps applying the log.
+//! A head's earlier indexes are kept as checkpoints, so a clone or backtrack reads only the log after the last
+//! checkpoint before its target. Nothing depends on a head unless a clone has a retention hold on it, so a head without
+//! a hold is removed at any sign of damage.
 
 use std::collections::BTreeSet;
 use std::thread::JoinHandle;
@@ -30,11 +31,11 @@ pub(crate) const HEAD_OBJECT_KINDS: [ObjectKind; 3] =
 /// page range of the volume. This minimum overrides `redoubt.archive_head_lag`, because an update may write one object
 /// per page range.
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
-/// In an S3 bucket, the minimum amount of new log per changed page range before a head (the archive's copy of the log,
-/// sorted by page) is updated. Requests to a bucket cost money.
+/// If the archive is in an S3 bucket, a head (the archive's copy of the log, sorted by page) is only updated once there
+/// is this much new log per changed page range. The reason is that requests to a bucket cost money.
 const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
-/// While writes are throttled, a head (the archive's copy of the log, sorted by page) is updated only when it lags by
-/// this multiple of `redoubt.archive_head_lag`.
+/// While writes are throttled, a head (the archive's copy of the log, sorted by page) is updated only when its lag
+/// reaches `redoubt.archive_head_lag` times this factor.
 const THROTTLED_LAG_FACTOR: u64 = 16;
 /// All heads (copies of the log, sorted by page) together may use the archive's size limit divided by this. Above that
 /// size, some of their checkpoints (saved earlier states) are deleted.
@@ -52,8 +53,8 @@ static UPDATE_LOCK: Mutex<()> = Mutex::new(());
 /// core.
 const NICE_INCREMENT: i32 = 10;
 
-/// Returns the location of a base backup's head (the later log, sorted by page). `base` may also be a retention hold on
-/// the backup.
+/// Returns the location of a base backup's head (a copy of the log after the backup, sorted by page). `base` is the
+/// name of the backup, or of a retention hold on it.
 pub(crate) fn location(archive: &Location, base: &ObjectName) -> Location {
     archive.join(HEADS_FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
 }
@@ -87,12 +88,13 @@ pub(crate) fn remove_all_except(archive: &Store, bases: &[ObjectName]) -> Result
 pub(crate) struct HeadUpdater {
     archive: Location,
     commit_time: CommitTimeFn,
-    /// The amount of log archived since the last update started.
+    /// The number of bytes of log archived since the last update of the heads (copies of the log, sorted by page)
+    /// started.
     lag_bytes: u64,
-    /// The parts (page ranges) changed by the log archived since the last update started. Tracked only when the archive
-    /// is in a bucket.
+    /// The parts (page ranges) changed by the log that was archived since the last update of the heads (copies of the
+    /// log, sorted by page) started. Tracked only when the archive is in a bucket.
     changed_parts: BTreeSet<u64>,
-    /// The base backups for which the log is sorted by page, as of the last update.
+    /// The base backups that have a head (a copy of the later log, sorted by page), as of the last update of the heads.
     base_backups: Option<Vec<ObjectName>>,
     /// The damaged objects found in heads (copies of the log, sorted by page), each paired with its head's base backup.
     /// The next update first removes these heads.
@@ -292,8 +294,8 @@ fn can_repair_by_removal(archive: &Store, base: &ObjectName, object: &ObjectName
     Ok(false)
 }
 
-/// Opens all heads (copies of the log, sorted by page) of an archive. Format 3 had a single head directly in the
-/// folder; its subfolders are treated as heads without a base backup.
+/// Opens all of an archive's heads, which are copies of the log sorted by page. Archive format 3 kept its only head
+/// directly in the heads folder; that head's subfolders are treated as heads without a base backup.
 fn open_heads(archive: &Store) -> Result<Vec<Store>> {
     let (folders, all) = (archive.list_subfolders(HEADS_FOLDER)?, archive.location.join(HEADS_FOLDER));
     Ok(folders.iter().filter_map(|folder| Store::open(all.join(folder)).ok()).collect())

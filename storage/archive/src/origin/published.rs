@@ -20,8 +20,8 @@ use crate::store::Store;
 
 const PUBLISHED_FOLDER: &str = "origins";
 
-/// Describes how an origin (a clone's point-in-time image) is stored in the archive for several machines to read.
-/// Stored in the origin's index.
+/// Describes how a clone's origin (the point-in-time image that it was created from) is stored in the archive, so that
+/// several machines can read it. This description is kept in the origin's index.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PublishedOrigin {
     held: HoldRef,

@@ -32,7 +32,8 @@ pub(super) struct OriginSource {
     published_objects: Option<(Store, BTreeSet<ObjectName>)>,
 }
 
-/// A reference to a retention hold: an archive, and the object in it that keeps a clone's objects from expiring.
+/// A reference to a retention hold: the archive, and the hold's object in that archive. The hold keeps the archived
+/// objects that a clone needs from expiring.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct HoldRef {
     archive: String,
@@ -45,7 +46,7 @@ impl HoldRef {
         self.hold.time
     }
 
-    /// Releases the hold, so that the objects can expire. Idempotent.
+    /// Releases the retention hold, so that the archive objects that it protects can expire. Idempotent.
     ///
     /// # Errors
     /// When the store fails.
@@ -98,7 +99,8 @@ impl OriginSource {
             .filter(|(index, _)| index.base == Some(plan.best_base_backup()))
     }
 
-    /// Whether all objects that a checkpoint needs from the sorted log (the head) exist.
+    /// Whether the head (the archive's copy of the log, sorted by page) still has all objects that the checkpoint
+    /// `index` needs from it.
     pub(super) fn has_all_objects(&self, index: &OriginIndex) -> bool {
         let listed = self.head_or_archive_store().list_kinds(&[ObjectKind::Images, ObjectKind::Changes]);
         listed.is_ok_and(|listed| {
@@ -142,8 +144,8 @@ impl OriginSource {
         self.archive.link_or_copy(&of_base, to)
     }
 
-    /// Returns the store of the head (the log, sorted by page). If there is no head, returns the archive, so that the
-    /// head's objects are reported as missing from it.
+    /// Returns the store of the head (the archive's copy of the log, sorted by page). If there is no head, returns the
+    /// archive's store, so that reading the head's objects reports them as missing.
     fn head_or_archive_store(&self) -> &Store {
         self.head_store.as_ref().unwrap_or(&self.archive)
     }
@@ -214,7 +216,8 @@ impl Origin {
         origin.save().map(|()| origin)
     }
 
-    /// Reads the contents of the given objects of the origin.
+    /// Reads the contents of the given objects of this origin (a clone's point-in-time image), from the local store or
+    /// else from the archive.
     pub(super) fn get_all(&self, names: &[ObjectName]) -> Result<Vec<Vec<u8>>> {
         let Some(source) = &self.source else {
             return names.iter().map(|name| self.store.get(name)).collect();

@@ -35,7 +35,8 @@ pub(crate) fn load_catalog(
 }
 
 impl OwnedFolder {
-    /// Saves a new list of the older log objects if one is due. Its epoch and serial number are taken from `name`.
+    /// Saves a new listing (an object that names the older log objects) if one is due. The listing's epoch and serial
+    /// number are taken from `name`.
     pub(crate) fn save_listing(&mut self, name: ObjectName) -> Result<()> {
         let Some(end) =
             merge::fully_merged_end_lsn(&self.catalog).filter(|_| self.garbage_objects.is_empty())

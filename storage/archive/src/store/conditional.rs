@@ -16,8 +16,8 @@ use crate::error::{ArchiveError, Result};
 /// The HTTP status with which a store rejects conditional writes that it does not support.
 const HTTP_NOT_IMPLEMENTED: u16 = 501;
 
-/// The folders whose object store does not support conditional writes. Cached because the client would retry each such
-/// request for seconds.
+/// The archive folders whose object store does not support conditional writes. This is remembered because the S3 client
+/// would retry each such write for seconds.
 static FOLDERS_WITHOUT_CONDITIONAL_PUT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// An object's version: its ETag in a bucket, or its content in a directory.

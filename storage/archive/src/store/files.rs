@@ -10,8 +10,8 @@ use super::Store;
 
 impl Store {
     /// Makes the store drop its files from the kernel's page cache after use. Meant for the writer's background work,
-    /// whose objects would otherwise push out the file cache and the storage nodes' delta files. Clones and standbys
-    /// reread their objects, and need the page cache.
+    /// whose objects would otherwise evict the pages of the file cache and of the storage nodes' delta files. Clones
+    /// and standbys reread their objects, so they need the page cache.
     pub(crate) fn without_page_cache(self) -> Self {
         Self { evicts_from_page_cache: true, ..self }
     }

@@ -1,5 +1,5 @@
-//! Detects whether recovery is making progress. A fixed timeout would not do, because copying to a long-absent node can
-//! take arbitrarily long.
+//! Detects whether recovery is making progress. A fixed timeout would not work, because copying records to a node that
+//! was absent for a long time can take arbitrarily long.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

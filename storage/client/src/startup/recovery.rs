@@ -71,8 +71,8 @@ impl Recovery {
         })
     }
 
-    /// Runs the recovery until the volume is open. With `reads_early`, a slow recovery returns as soon as pages can be
-    /// read.
+    /// Runs the recovery until the volume is open. If `reads_early` is true and the recovery is slow, this returns as
+    /// soon as pages can be read.
     pub(super) fn run(&mut self, changes: &MembershipDriver, reads_early: bool) -> Result<(), OpenError> {
         let begun = Instant::now();
         while !self.machine.is_readable() {
@@ -84,7 +84,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Whether the attempt failed because the metadata store's contents were stale.
+    /// Whether this recovery attempt failed because the metadata store's contents were stale.
     pub(super) fn failed_on_stale_metadata(&self) -> bool {
         [RecoveryState::Fenced(self.epoch), RecoveryState::Undecidable(DecisionError::LayoutChanged)]
             .contains(self.machine.state())

@@ -16,7 +16,7 @@ const BLOCK_BYTES: usize = 4096;
 
 type DamageFn = fn(&CrashSimStorage, u64);
 
-/// Damages one log block and asserts that no commit is lost. Returns whether the log extends to that block.
+/// Damages one log block and asserts that no commit is lost. Returns false if the log is too short to have that block.
 fn check_survives_bad_block(copies: CopyCount, block: usize, damage: DamageFn, is_running: bool) -> bool {
     let (storage, mut model) = (CrashSimStorage::new(), Model::default());
     let mut options = EmbeddedOptions { copies, ..small_options() };

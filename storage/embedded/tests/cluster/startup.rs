@@ -22,7 +22,7 @@ const BUSY_PAGE: PageId = PageId::new(0);
 /// The test changes one page constantly. After this many log chunks, that page has enough records for the node to write
 /// an image of it.
 const CHUNKS_PER_IMAGE: u64 = 6;
-/// The timeout after which a test fails. Indexing normally takes milliseconds.
+/// How long a test waits for log chunks to be indexed before it fails. Indexing normally takes milliseconds.
 const INDEXING_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of bytes that startup reads of a full log chunk: its beginning, its first block if that is
 /// longer, its footer, and its summary, which is mostly the Bloom filter.

@@ -9,8 +9,8 @@ const MEMLOCK_BYTES: u64 = 512 << 10;
 
 /// Returns a log message explaining why glommio cannot be used, or `None` if it can.
 ///
-/// A plain io_uring is probed first, because glommio panics if the kernel or a seccomp filter denies it one. Only then
-/// is a whole executor created and dropped.
+/// A plain io_uring is tried first, because glommio panics if the kernel or a seccomp filter denies it a ring. Only if
+/// that works is a whole executor created and dropped.
 pub(crate) fn unavailable_reason() -> Option<String> {
     io_uring_unavailable_reason().or_else(memlock_limit_error).or_else(|| {
         let made = super::new_executor();

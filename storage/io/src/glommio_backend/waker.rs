@@ -43,7 +43,7 @@ impl TaskWaker {
         *self.task_waker.lock().unwrap_or_else(PoisonError::into_inner) = task;
     }
 
-    /// Polls the future once. Afterwards, `woke_itself` shows whether it woke itself.
+    /// Polls the future once. Afterwards, the `woke_itself` field shows whether the future woke itself during the poll.
     fn poll<F: Future>(self: &Arc<Self>, waker: &Waker, future: Pin<&mut F>) -> Poll<F::Output> {
         // This makes everything written before a wake-up visible to the poll.
         self.is_woken.swap(false, Ordering::AcqRel);
@@ -98,8 +98,8 @@ impl Drop for ClearWakerGuard {
 
 /// Runs a future in the calling task, using a `TaskWaker`.
 ///
-/// If the future keeps waking itself, like a background loop that yields, this still lets I/O completions be processed.
-/// Otherwise the executor, which never preempts, would run nothing else.
+/// Even if the future keeps waking itself, like a background loop that yields, I/O completions are still processed.
+/// Without this wrapper, the executor, which never preempts a task, would run nothing else.
 pub(super) async fn run<F: Future>(future: F) -> F::Output {
     let bell = Arc::new(TaskWaker::default());
     let waker = Waker::from(Arc::clone(&bell));

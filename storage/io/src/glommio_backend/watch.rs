@@ -1,4 +1,5 @@
-//! Implements [`crate::SocketWatch`] for glommio. glommio has no readiness API, so this peeks at a datagram instead.
+//! Implements [`crate::SocketWatch`] for glommio. glommio has no API to wait until a socket is readable, so this peeks
+//! at the next datagram instead.
 
 use std::os::fd::{FromRawFd, IntoRawFd};
 use std::rc::Rc;

@@ -32,7 +32,8 @@ pub(super) struct ControlFiles {
 }
 
 impl ControlFiles {
-    /// Allocates the reserve file in `root`, unless the disk is full.
+    /// Allocates the reserve file, which sets aside space for writing control files on a full disk, in `root`. Does not
+    /// allocate it if the disk is already full.
     pub(super) fn open(root: &Path) -> io::Result<Self> {
         let mut reserve = ReserveFile { path: root.join(RESERVE_FILE_NAME), is_allocated: false };
         match reserve.refill() {
@@ -77,7 +78,8 @@ pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(sound))
 }
 
-/// Adds the second copy to every control file under a directory that has only one. The directory must not be in use.
+/// Adds the second, redundant copy of the contents to every control file that has only one copy, anywhere under a
+/// directory. The directory must not be in use.
 ///
 /// # Errors
 /// When a control file is damaged, or cannot be written.

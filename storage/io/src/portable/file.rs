@@ -140,8 +140,8 @@ pub(crate) struct FileCore {
     /// The descriptor for direct I/O, if that is enabled and supported.
     direct_file: Option<File>,
     len_bytes: AtomicU64,
-    /// Serialises flushes. Of two concurrent flushes, the kernel would fail one and let the other succeed even though
-    /// its writes were lost.
+    /// Serialises flushes. After a write error, the kernel would report it to only one of two concurrent flushes, and
+    /// the other would succeed even though its writes were lost.
     flush_lock: Mutex<()>,
     grow_lock: Mutex<()>,
     /// The error of the first failed flush. Once it is set, the file rejects writes and flushes.
@@ -362,7 +362,7 @@ fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) ->
 }
 
 /// Allocates disk space for a hole, or for a range at the end of a file. The range then reads as zeroes. Returns
-/// whether its space is reserved.
+/// whether disk space was actually reserved for the range.
 fn allocate(file: &File, kind: FileKind, offset: u64, len: u64) -> io::Result<bool> {
     if !can_grow(file, kind, len) {
         return Err(Errno::NOSPC.into());

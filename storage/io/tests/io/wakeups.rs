@@ -15,7 +15,7 @@ use redoubt_io::{DiskStorage, IoBackend, IoBuf, LogDevice, SocketWatch, Storage,
 
 use crate::disk::available_backends;
 
-/// A wake-up is considered lost after this long. No test here takes a hundredth of it.
+/// A wake-up is considered lost after this long. No test here normally takes even a hundredth of that time.
 const LOST_WAKEUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the future returned by `make` on a new thread, with the backend's executor. Returns its output, or `None` on

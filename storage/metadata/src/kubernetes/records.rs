@@ -48,7 +48,8 @@ impl Records {
         self.revision.saturating_sub(self.recent_write_ids.len() as u64) < revision
     }
 
-    /// Returns the revision that one more write would get, and the encoded records including that write.
+    /// Encodes the records as they would be after writing `value` to `key`. Returns the revision of that write and the
+    /// encoded bytes.
     pub(super) fn encode_with_write(
         &self,
         key: &str,

@@ -80,7 +80,8 @@ struct MockApiServer {
     token: Mutex<&'static str>,
     secret: Mutex<Value>,
     next_lost_response: Mutex<Option<LostResponse>>,
-    /// One element for each upcoming request that is rejected with 429.
+    /// A countdown of the upcoming requests that the mock rejects with HTTP 429 (Too Many Requests). Each rejection
+    /// consumes one element of the range.
     rate_limited_requests: Mutex<std::ops::Range<u32>>,
 }
 

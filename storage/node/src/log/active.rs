@@ -1,4 +1,4 @@
-//! The in-memory index, from page to records, of a log chunk that is still being written.
+//! The in-memory index of a log chunk that is still being written. It maps each page to its records.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -22,7 +22,7 @@ pub struct ActiveIndex {
     entries: Vec<IndexEntry>,
     page_lists: RefCell<PageLists>,
     lsn_ranges: LsnRanges,
-    /// The records that discard a page, until the shard collects them.
+    /// The records that discard a page and that the shard has not collected yet.
     pub(super) discards: Vec<(PgId, PageId, Lsn)>,
 }
 
@@ -71,7 +71,7 @@ impl ActiveIndex {
         &self.lsn_ranges
     }
 
-    /// Links another batch of entries into the per-page lists. Returns whether unlinked entries remain.
+    /// Links the next batch of index entries into the per-page lists. Returns whether unlinked entries remain.
     pub fn link_next_batch(&self) -> bool {
         let PageLists { newest_entry, previous_entry } = &mut *self.page_lists.borrow_mut();
         for entry in self.entries[previous_entry.len()..].iter().take(LINKS_PER_STEP) {

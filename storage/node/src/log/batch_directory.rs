@@ -11,14 +11,14 @@ use super::block::{BlockHeader, MAX_NODES};
 use super::bytes::u64_at;
 use super::ring::WriteGroup;
 
-/// The size of a block's directory in formats 2 and 3, where a block has one batch, preceded by four 8-byte values: the
-/// epoch and three LSNs.
+/// The size of a block's directory in on-disk formats 2 and 3. In those formats a block has one batch, preceded by four
+/// 8-byte values: the epoch and three LSNs.
 const OLD_DIRECTORY_BYTES: usize = 32;
 
 /// One batch of records within a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockBatch {
-    /// The segment that the records belong to on each node, by the node's slot (index) in the log.
+    /// For each storage node, the segment that the records belong to. Indexed by the node's slot (index) in the log.
     pub segments: [SegmentId; MAX_NODES],
     /// The VDL, read floor and other log positions that the writer sent with the records.
     pub positions: LogPositions,

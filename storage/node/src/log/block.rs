@@ -25,9 +25,10 @@ const CHECKSUMMED_START_OFFSET: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum BlockKind {
-    /// Part of a node's state at the time that the chunk was started. These are a node's first blocks in every chunk.
+    /// Part of a node's state at the time that the chunk was started. Blocks of this kind are a node's first blocks in
+    /// every chunk.
     NodeState = 1,
-    /// Redo records, with the positions (VDL, read floor) that were sent with them.
+    /// Redo records, with the VDL and read floor that were sent with them.
     Records = 2,
     /// Changes to a node's state since the chunk was started, such as a segment's epochs.
     StateChanges = 3,
@@ -47,20 +48,21 @@ impl BlockKind {
 /// The fields of a block's header, except the magic number and checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockHeader {
-    /// The ID of the log that this block was written to. It distinguishes the blocks of an earlier log in the same
-    /// file.
+    /// The ID of the log that this block was written to. It tells this log's blocks apart from any that an earlier log
+    /// left in the same file.
     pub log_id: LogId,
     /// The generation of the block's chunk: the chunk's number in the order in which chunks were started.
     pub generation: LogGeneration,
     /// The byte offset at which the block was meant to be written, used to detect misdirected writes.
     pub offset: u64,
-    /// Everything below this log position was already flushed when the block was created.
+    /// All of the log below this position was already flushed when the block was created.
     pub flushed_position: LogPosition,
     /// The location of the block's copies. The value is the same in every copy. The low 32 bits are the first copy's
     /// sector in the chunk, and the high bits are the stride between copies, in sectors. If `holders` is empty, this is
     /// the records' segment ID instead.
     pub copy_layout: u64,
-    /// The nodes that this block belongs to. Empty in formats 2 and 3, where a copy is valid only for its own node.
+    /// The nodes that this block belongs to. Empty in on-disk formats 2 and 3, where each copy of a block is valid only
+    /// for its own node.
     pub holders: CopySet,
     /// The node that stores the block.
     pub node: NodeId,
@@ -70,7 +72,7 @@ pub struct BlockHeader {
     pub payload_bytes: u32,
     /// The number of blocks that this node wrote earlier in this chunk.
     pub sequence: u32,
-    /// The uncompressed size of the records, or zero if the payload is not compressed. See `compression`.
+    /// The uncompressed size of the records, or zero if the payload is not compressed. See the `compression` module.
     pub uncompressed_bytes: u32,
     /// For each node of the log, how many of its blocks in this chunk were already flushed when this block was created.
     pub flushed_blocks: [u32; MAX_NODES],
@@ -102,8 +104,8 @@ pub fn trailer_bytes(cipher: Option<&Cipher>) -> usize {
     cipher.map_or(0, |_| TRAILER_BYTES)
 }
 
-/// Decrypts the payload of a decoded block in place, and returns its plaintext length. Returns `None` if the payload
-/// was not written with this header.
+/// Decrypts the payload of a decoded block in place, and returns its plaintext length. Returns `None` if authentication
+/// fails, meaning that the payload was not written with this header.
 pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
     let (header, payload) = block.split_at_mut(HEADER_BYTES);
     let Some(cipher) = cipher else { return Some(payload.len()) };
@@ -133,8 +135,8 @@ impl BlockHeader {
         }
     }
 
-    /// Turns the common header and payload at the start of `out` into this node's copy, by adding the per-copy fields,
-    /// encrypting, and computing the checksum.
+    /// Turns the header and payload at the start of `out`, which are common to all copies of the block, into this
+    /// node's copy: adds the per-copy fields, encrypts, and computes the checksum.
     #[inline]
     pub(super) fn finish_copy(&self, cipher: Option<&Cipher>, out: &mut [u8]) {
         let out = &mut out[..HEADER_BYTES + self.payload_bytes as usize];

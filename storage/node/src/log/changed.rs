@@ -1,5 +1,5 @@
-//! Finds the pages that have records in the log, one page range at a time, because the indexes of a full log have tens
-//! of millions of entries.
+//! Finds the pages that have records in the log. This is done one page range at a time, because the indexes of a full
+//! log have tens of millions of entries.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -23,7 +23,8 @@ pub(crate) struct ChangedPages {
 }
 
 impl ChangedPages {
-    /// Adds the entries' pages, shrinking the range if it would contain more than `limit` pages.
+    /// Adds the pages that the index entries refer to. If that would make more than `limit` pages, lowers the end of
+    /// the page range and drops the highest pages.
     fn add<'a>(&mut self, entries: impl Iterator<Item = &'a IndexEntry>, limit: usize) {
         let mut previous = None;
         for page in entries.map(|entry| entry.page).filter(|page| previous.replace(*page) != Some(*page)) {

@@ -1,8 +1,8 @@
 //! Compression of log records.
 //!
-//! A bulk load's records are repetitive, and every node of a shard stores them. They are compressed once, and then
-//! checksummed, copied and written six times. Short blocks are not compressed, because a commit is waiting for them.
-//! Over a network, the writer compresses the blocks once for all nodes.
+//! A bulk load's records are repetitive, and every node of a shard stores them. They are compressed once, before they
+//! are checksummed, copied and written six times. Short blocks are not compressed, because a commit is waiting for
+//! them. Over a network, the writer compresses the blocks once for all nodes.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -15,7 +15,7 @@ use super::ring::{MAX_BLOCK_PAYLOAD_BYTES, MIN_CHUNK_BYTES};
 
 /// Blocks with fewer bytes of records are stored uncompressed.
 pub const MIN_BYTES_TO_COMPRESS: usize = 8 * 1024;
-/// The fastest zstd level that also compresses non-repeating text and digits.
+/// The fastest zstd level that also compresses text and digits in which nothing repeats.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 
 thread_local! {
@@ -27,7 +27,7 @@ thread_local! {
 pub struct BlockCompressor {
     compressor: Compressor<'static>,
     scratch: Vec<u8>,
-    /// Blocks that were compressed in advance, each with its compressed form.
+    /// The blocks of records that were compressed in advance, each paired with its compressed form.
     precompressed_blocks: VecDeque<(SharedBytes, Option<SharedBytes>)>,
 }
 

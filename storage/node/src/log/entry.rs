@@ -57,9 +57,10 @@ impl CopySet {
     }
 }
 
-/// The index entry for one record in a chunk: the page that it changes, and the location of its copies.
+/// The index entry for one record in a log chunk: the page that the record changes, and the location of the record's
+/// copies.
 ///
-/// The copies of a block follow each other at a fixed stride, so one entry covers all nodes.
+/// The nodes' copies of a block follow each other at a fixed stride, so one entry covers all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexEntry {
     /// The page the record changes.

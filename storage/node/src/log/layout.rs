@@ -14,13 +14,15 @@ use super::block::{BlockKind, SECTOR_BYTES, block_bytes, trailer_bytes};
 use super::entry::{CopySet, IndexEntry};
 use super::ring::{LogConfig, MAX_BLOCK_PAYLOAD_BYTES, WriteGroup};
 
-/// The overhead charged for each batch when batches are combined into a block. It bounds the size of the directory.
+/// The bytes charged for each batch, beyond its records, when batches are combined into a log block. This bounds the
+/// size of the block's batch directory.
 const BATCH_OVERHEAD_BYTES: usize = 64;
 
 /// The position of a block and its copies, in bytes from the chunk's start.
 #[derive(Default)]
 pub(super) struct BlockPlacement {
-    /// The indexes of the write groups (record batches or state items) that the block contains.
+    /// The indexes of the write groups that the block contains. A write group is a batch of records, or a set of items
+    /// of a node's state.
     pub(super) write_groups: Range<usize>,
     /// The range of the block's directory in `WriteLayout::directories`.
     pub(super) directory: Range<usize>,

@@ -249,7 +249,8 @@ impl<S: Storage> Log<S> {
     }
 }
 
-/// The header values that a log block must have. They distinguish it from stale or misdirected data at its position.
+/// The header values that a log block must have. They distinguish the block from stale or misdirected data at the same
+/// position.
 #[derive(Clone, Copy)]
 struct ExpectedBlock {
     log_id: LogId,
@@ -302,7 +303,7 @@ impl Chunk {
         open.ok()
     }
 
-    /// An empty index for the chunk that follows this one.
+    /// Returns an empty in-memory index for the next chunk, with a capacity similar to this chunk's index.
     pub(super) fn empty_successor_index(&self) -> Option<ActiveIndex> {
         Some(self.active_index()?.empty_with_similar_capacity())
     }

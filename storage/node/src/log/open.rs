@@ -29,7 +29,8 @@ const CHUNK_HEAD_BYTES: usize = 4096;
 /// How many bytes at the start of a chunk are read to find its generation number, in a log that several nodes share. A
 /// chunk starts with blocks of node state. This size covers two of them, in case the write of the first was lost.
 const SHARED_CHUNK_HEAD_BYTES: usize = 40 << 10;
-/// How many index blocks are cached per cached record block. A page lookup reads one index block in most chunks.
+/// How many index blocks are cached per cached record block. Index blocks get more, because looking up a page reads one
+/// index block in most of the log's chunks.
 const INDEX_CACHE_FACTOR: usize = 4;
 /// How much of an apparently unused chunk is read to confirm that it is blank.
 const BLANK_CHECK_BYTES: usize = 64 << 10;
@@ -261,7 +262,7 @@ impl<S: Storage> Log<S> {
         Ok((bytes, scan))
     }
 
-    /// Scans a chunk that has an index, to find the blocks that do not hold records.
+    /// Scans a chunk that already has an index, to find the blocks that hold something other than records.
     ///
     /// # Errors
     /// When the device fails.
@@ -295,7 +296,8 @@ impl<S: Storage> Log<S> {
         Ok(ScannedChunk { generation: chunk.generation, bytes, scan })
     }
 
-    /// Whether the chunk was written with redundant copies, so that it survives the loss of any one device block.
+    /// Whether the log chunk was written with redundant copies of its blocks, so that it survives the loss of any one
+    /// device block.
     fn has_redundant_copies(&self, scan: &ChunkScan) -> bool {
         self.config.nodes.len() > 1 && scan.blocks.iter().any(|block| !block.header.holders.is_empty())
     }

@@ -26,12 +26,13 @@ use super::state_block::state_write_groups;
 use super::tail_cache::TailCache;
 use crate::time_slice::yield_if_due;
 
-/// The maximum payload of a block, unless a single record is longer. This bounds what a node can lose to one damaged
-/// sector, and how much is read to get one record.
+/// The maximum payload of a log block, unless a single record is longer. This bounds how much a node can lose to one
+/// damaged sector, and how much must be read to get one record.
 pub const MAX_BLOCK_PAYLOAD_BYTES: usize = 16 * 1024 - HEADER_BYTES;
 /// The minimum chunk size: enough for six copies of the longest record, the nodes' state, and the index.
 pub const MIN_CHUNK_BYTES: usize = 1024 * 1024;
-/// How many chunks are read concurrently by an operation that visits many. On a busy machine each read has to queue.
+/// How many log chunks are read concurrently by an operation that visits many of them. Concurrency helps because, on a
+/// busy machine, each read has to wait in a queue.
 pub const CONCURRENT_CHUNK_READS: usize = 8;
 /// The maximum capacity that a reused vector keeps between writes.
 pub(crate) const MAX_REUSED_VEC_CAPACITY: usize = 1024;
@@ -64,7 +65,8 @@ pub struct LogConfig {
     pub cipher: Option<Cipher>,
 }
 
-/// A unit to append to the log: a batch of records or a node's state items, and the nodes that store it.
+/// A unit to append to the log: either a batch of records or items of a node's state, together with the nodes that
+/// store it.
 #[derive(Clone, Debug)]
 pub struct WriteGroup {
     /// The type of the payload.
@@ -108,7 +110,7 @@ pub enum ChunkIndex {
     Sealed(SealedIndex),
 }
 
-/// The log's write position, and how much is durable before it.
+/// The log's write position, and how much of the log before that position is durable.
 #[derive(Debug, Default)]
 pub(super) struct WriteCursor {
     pub end_offset: usize,
@@ -133,7 +135,7 @@ pub(super) struct ChunkRing<D> {
     pub file_creation_count: usize,
     pub next_generation: LogGeneration,
     pub cursor: WriteCursor,
-    /// Whether the last chunk was started since the log was opened, and so can be appended to.
+    /// Whether the last chunk was started since the log was opened. Only such a chunk can be appended to.
     pub is_writable: bool,
     pub has_failed: bool,
     /// Whether the last attempt to create a file failed for lack of space.
@@ -513,7 +515,7 @@ impl<S: Storage> Log<S> {
         ring.free_files.len() + (self.config.max_chunks as usize).saturating_sub(ring.devices.len())
     }
 
-    /// Returns how many chunks can be started without creating a file, regardless of free disk space.
+    /// Returns how many log chunks can be started without creating a file. Free disk space is not considered.
     pub fn free_chunk_count(&self) -> usize {
         self.ring.borrow().free_files.len()
     }
@@ -545,7 +547,7 @@ impl<S: Storage> Log<S> {
     }
 
     /// Frees a full chunk's file for reuse, unless a reader is still using the chunk. The caller guarantees that
-    /// durable images contain all its records. Returns whether the chunk was freed.
+    /// durable page images include all of the chunk's records. Returns whether the chunk was freed.
     pub fn recycle(&self, generation: LogGeneration) -> bool {
         let mut ring = self.ring.borrow_mut();
         let full = ring.chunks.len() - usize::from(ring.is_writable);

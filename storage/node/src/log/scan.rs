@@ -31,7 +31,7 @@ pub struct ChunkIdentity {
     pub log_id: LogId,
     /// The chunk's expected generation number. Blocks from an earlier use of the file are rejected.
     pub generation: LogGeneration,
-    /// The offset of the scanned bytes in the log, viewed as a single file.
+    /// The offset of the scanned bytes in the log, when all chunks of the log are viewed as a single file.
     pub file_offset: u64,
 }
 
@@ -59,11 +59,11 @@ impl ScannedBlock {
 /// The result of scanning one chunk.
 #[derive(Clone, Debug, Default)]
 pub struct ChunkScan {
-    /// The accepted blocks, in the order in which they were made.
+    /// The blocks that the scan accepted, in the order in which they were created.
     pub blocks: Vec<ScannedBlock>,
     /// Where the last accepted block ends, in bytes from the chunk's start.
     pub end_offset: usize,
-    /// Ranges before `end` in which no block could be read.
+    /// The byte ranges of the chunk, before `end`, in which no block could be read.
     pub unreadable_ranges: Vec<Range<usize>>,
     /// The highest flushed position any block recorded.
     pub flushed_position: LogPosition,
@@ -122,8 +122,8 @@ impl ChunkScan {
         });
     }
 
-    /// Replaces every node's copy of each block with the first copy that survived, so that a node whose own copy is
-    /// damaged still has the block. `from` is the chunk offset at which the scan started.
+    /// Replaces every node's copy of each block with the first undamaged copy, so that a node whose own copy is damaged
+    /// still has the block. `from` is the offset in the chunk at which the scan started.
     pub(super) fn substitute_surviving_copies(&mut self, nodes: &[NodeId], from: usize) {
         if self.blocks.iter().any(|block| block.header.holders.is_empty()) {
             return;

@@ -1,7 +1,8 @@
-//! The index of a full chunk: sorted entries on disk, with fence keys and a Bloom filter in memory.
+//! The index of a full log chunk: sorted entries on disk, with fence keys and a Bloom filter in memory.
 //!
-//! It is stored at the end of its chunk: blocks of entries, a summary, and a footer in the last sector. It is derived
-//! from the records, so it is written once rather than once per node, and any unreadable part is rebuilt by a scan.
+//! The index is stored at the end of its chunk: blocks of entries, a summary, and a footer in the last sector. Because
+//! it can be derived from the records, it is written once rather than once per node, and any unreadable part is rebuilt
+//! by scanning the chunk.
 
 use redoubt_page::{Lsn, PageId, PgId};
 
@@ -86,7 +87,8 @@ pub struct BuiltIndex {
 /// A page with at least this many records in a chunk counts as hot.
 pub const HOT_PAGE_RECORDS: u32 = 8;
 
-/// Builds the index of a full chunk from its sorted entries. Returns `None` if it does not fit after the blocks.
+/// Builds the on-disk index of a full chunk from its sorted entries. Returns `None` if the index does not fit in the
+/// space after the chunk's blocks.
 pub async fn build(
     entries: Vec<IndexEntry>,
     lsn_ranges: LsnRanges,
@@ -217,7 +219,8 @@ impl SealedIndex {
         out
     }
 
-    /// Decodes the summary that follows the index blocks. Returns `None` if it is damaged or from another generation.
+    /// Decodes the index summary, which follows the index blocks. Returns `None` if it is damaged or left over from
+    /// another generation (use) of the chunk file.
     pub fn decode_summary(footer: &Footer, bytes: &[u8]) -> Option<Self> {
         if bytes.len() < 32 || checksum(footer.log_id, footer.generation, &bytes[4..]) != u32_at(bytes, 0) {
             return None;

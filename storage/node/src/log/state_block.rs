@@ -10,7 +10,7 @@ use redoubt_protocol::{SegmentId, SharedBytes};
 /// state has, and how many blocks each node wrote in the previous chunk.
 pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES;
 
-/// Returns one write group for each part of each node's state.
+/// Returns one write group (a unit to append to the log) for each part of each node's state.
 pub(super) fn state_write_groups(
     states: &[Vec<Vec<u8>>],
     counts_before: &[u32; MAX_NODES],

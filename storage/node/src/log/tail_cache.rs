@@ -14,11 +14,12 @@ use super::ring::{Log, WriteGroup};
 
 /// The number of buffers that the cache is divided into. When all are full, the oldest is reused.
 const BUFFER_COUNT: usize = 8;
-/// The minimum buffer size. A small cache uses fewer buffers instead.
+/// The minimum size of one of the tail cache's buffers. A small cache uses fewer buffers rather than smaller ones.
 const MIN_BUFFER_BYTES: usize = 2048;
 /// A record of at least this size is assumed to fill its page. A bulk load may use two such records per page.
 const PAGE_FILLING_RECORD_BYTES: usize = PAGE_BYTES / 3;
-/// A block with more records than this is not part of a bulk load, and is not searched for page-filling records.
+/// A log block with more records than this is assumed not to be part of a bulk load, so it is not searched for records
+/// that fill a whole page.
 const MAX_BULK_LOAD_BLOCK_RECORDS: u32 = 64;
 /// Delays storing the pages of a bulk load as images. The pages whose records are in one cache buffer are stored once
 /// this many newer buffers have been started. The pages of a smaller load are left to normal coalescing.
@@ -51,7 +52,7 @@ struct Buffer {
     /// The cached batches, in ascending order. Each entry has the batch's location in the log (chunk generation, first
     /// sector of the block, offset in the payload), and then its offset in `records`.
     batch_offsets: Vec<((LogGeneration, u32, u32), usize)>,
-    /// The pages that a bulk load has filled, until `take_bulk_loaded_pages` returns them.
+    /// The pages that a bulk load has filled and that `take_bulk_loaded_pages` has not returned yet.
     bulk_loaded_pages: Vec<BulkLoadedPage>,
 }
 
@@ -119,7 +120,8 @@ impl TailCache {
         ((found_lap, sector) == (generation, entry.first_sector) && !record.is_empty()).then_some(record)
     }
 
-    /// Returns the index of the oldest buffer whose bulk-loaded pages should be stored as images now.
+    /// Returns the index of the oldest cache buffer that holds pages filled by a bulk load which should now be stored
+    /// as images.
     fn next_buffer_to_store(&self) -> Option<usize> {
         (STORE_DELAY_BUFFERS..self.buffers.len().min(BUFFER_COUNT - SKIPPED_OLDEST_BUFFERS))
             .rfind(|at| self.buffers[*at].is_bulk_load())
@@ -133,7 +135,7 @@ impl<S: Storage> Log<S> {
         fresh.buffers[fresh.next_buffer_to_store()?].bulk_loaded_pages.last().copied()
     }
 
-    /// Takes the next pages of a bulk load whose records are about to be evicted from the cache.
+    /// Takes the next pages that a bulk load has filled and whose records are about to be evicted from the cache.
     pub fn take_bulk_loaded_pages(&self) -> Vec<BulkLoadedPage> {
         let mut fresh = self.tail_cache.borrow_mut();
         fresh

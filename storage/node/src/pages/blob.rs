@@ -25,7 +25,7 @@ pub enum Encoding {
     Plain = 1,
     /// The contents are compressed with zstd. Their uncompressed size is at most one page.
     Zstd = 2,
-    /// An 8 KiB slot of format version 1, which starts with its own checksum.
+    /// The blob is an 8 KiB file slot of page store format version 1, which starts with its own checksum.
     Version1Slot = 3,
 }
 
@@ -36,13 +36,13 @@ impl Encoding {
     }
 }
 
-/// A blob's location and expected checksum. The checksum detects a lost write, which leaves older data at that
-/// location.
+/// A blob's location and expected checksum. Because the checksum is stored apart from the blob, it detects a lost
+/// write, which leaves older data at that location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct BlobRef {
     /// The blob's offset in the file.
     pub offset: u64,
-    /// The blob's stored length, including the cipher's trailer.
+    /// The blob's stored length in bytes, including the trailer that encryption adds.
     pub len: u16,
     /// The CRC-32C of the blob before encryption.
     pub checksum: u32,

@@ -2,7 +2,8 @@
 //! as holes.
 //!
 //! A *sweep* chooses the emptiest extents as victims and walks the index once, copying every blob that is in a victim.
-//! Blobs therefore need no headers, and the copies end up in page order. Each step is an ordinary commit.
+//! Because blobs are found through the index, they need no headers, and the copies end up in page order. Each step of a
+//! sweep is an ordinary commit.
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::PageDevice;
@@ -20,9 +21,9 @@ use crate::signal::yield_now;
 /// The maximum number of index scans, of `ENTRIES_PER_SCAN` entries each, in one step of garbage collection.
 const SCANS_PER_STEP: usize = 256;
 const ENTRIES_PER_SCAN: usize = 256;
-/// One step of garbage collection ends once it has found this many extents' worth of live data to copy.
+/// One step of garbage collection ends once it has found enough live data to copy to fill this many extents.
 const EXTENTS_PER_STEP: u64 = 16;
-/// The maximum number of runs of free extents that one call returns to the file system.
+/// The maximum number of runs of free extents that one call to `punch_holes` returns to the file system.
 const MAX_HOLES_PER_CALL: usize = 64;
 
 impl<D: PageDevice> PageStore<D> {

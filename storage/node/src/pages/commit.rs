@@ -1,7 +1,7 @@
 //! The page store's commit: one superblock write makes all staged updates current.
 //!
-//! New entries are appended to the journal. When it gets long, a checkpoint writes them all into the tree, so a leaf is
-//! written once for many commits.
+//! New index entries are appended to the journal. When the journal gets long, a checkpoint writes all its entries into
+//! the index tree, so that a leaf is written once for many commits.
 
 use futures_util::future::try_join_all;
 use redoubt_io::PageDevice;
@@ -24,9 +24,9 @@ const MAX_JOURNAL_BLOB_ENTRIES: usize = 512;
 /// When the page store's journal has more than this many blobs, its entries are written into the index tree. This
 /// bounds the store's memory use, and how much is read when the store is opened.
 const MAX_JOURNAL_BLOBS: usize = 256;
-/// The maximum number of segments in one blob of the table of applied LSNs.
+/// The maximum number of segments in one blob of the table that stores each segment's applied LSN.
 const TABLE_BLOB_ENTRIES: usize = 2048;
-/// The number of entries copied before yielding to the shard's other work.
+/// The number of index entries copied before yielding to the shard's other work.
 const ENTRIES_PER_YIELD: usize = 4096;
 
 /// The blobs that a page store commit in progress has written for its index, and the blobs that the commit makes
@@ -115,7 +115,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(written)
     }
 
-    /// Returns the new entries of the staged pages, and the store's page counts after they are committed.
+    /// Returns the new index entries of the staged pages, and the page counts that the store will have once they are
+    /// committed.
     async fn resolve_staged_entries(
         &self,
         staged: &StagedUpdates,
@@ -204,8 +205,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(())
     }
 
-    /// Copies the journal's blobs out of the extents that garbage collection is emptying. Returns whether they were
-    /// undamaged.
+    /// Copies the journal's blobs out of the extents that garbage collection is emptying. Returns false if any of those
+    /// blobs is damaged.
     async fn move_journal(
         &self,
         next: &mut Superblock,

@@ -34,7 +34,8 @@ impl PageEntry {
         (self.lsn, [self.image, self.delta].map(|blob| blob.map(|blob| blob.checksum)))
     }
 
-    /// Returns the maximum size of the records in this entry's delta.
+    /// Returns the maximum size that the records in this entry's delta (the log records stored on top of its image) may
+    /// have.
     pub fn max_delta_bytes(&self) -> usize {
         self.lsn().and(self.image).map_or(0, |image| usize::from(image.len) / 2)
     }

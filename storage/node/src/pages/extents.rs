@@ -10,13 +10,14 @@ use redoubt_io::IO_ALIGNMENT;
 
 use super::blob::{BlobRef, Encoding};
 
-/// The number of free extents reserved for the index and for garbage collection, so that space can be freed on a full
-/// disk.
+/// The number of free extents that are reserved for the index and for garbage collection, so that space can still be
+/// freed on a full disk.
 pub(super) const SPARE_EXTENTS: usize = 8;
 /// The maximum number of extents allocated from or returned to the file system in one call.
 const MAX_RUN_EXTENTS: usize = 64;
 
-/// The kind of a blob. Blobs of one kind have similar lifetimes, so each kind fills its own extents.
+/// The kind of a blob (a byte string in the page file). Blobs of one kind have similar lifetimes, so each kind fills
+/// its own extents.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum BlobStream {
     Images,
@@ -160,7 +161,8 @@ impl ExtentAllocator {
         (self.used_count() / 8).clamp(4, MAX_RUN_EXTENTS)
     }
 
-    /// Returns up to `limit` extents to allocate from the file system next: the first hole, or new extents at the end.
+    /// Returns up to `limit` extents to allocate from the file system next: those of the file's first hole, or else new
+    /// extents at its end.
     pub fn next_extents_to_allocate(&self, limit: usize) -> Range<usize> {
         let Some(&first) = self.holes.first() else { return self.extents.len()..self.extents.len() + limit };
         first..first + (first..first + limit).take_while(|extent| self.holes.contains(extent)).count()
@@ -237,8 +239,8 @@ impl ExtentAllocator {
         }
     }
 
-    /// Returns the extents that a blob occupies, with its bytes in each. An encrypted 8 KiB slot of format version 1
-    /// may span two.
+    /// Returns the extents that a blob occupies, each with the number of the blob's bytes in it. An encrypted 8 KiB
+    /// slot of format version 1 may span two extents.
     fn extents_of_blob(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
         let size = self.extent_bytes;
         let bytes = move |at: u64| blob.end_offset().min((at + 1) * size) - blob.offset.max(at * size);

@@ -1,5 +1,5 @@
-//! A page store's file: two slots for the superblocks, followed by blobs. Each is encrypted separately, and bound to
-//! its location.
+//! A page store's file: two slots for the superblocks, followed by blobs. Each superblock and blob is encrypted
+//! separately, and authenticated together with its location in the file.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -16,7 +16,8 @@ use crate::bad_sectors::read_tolerating_bad_sectors;
 use crate::log::block::{SECTOR_BYTES, trailer_bytes};
 use crate::log::bytes::u32_at;
 
-/// The file is flushed after this many bytes, so that a commit never queues behind much data on the device.
+/// The page store's file is flushed whenever this many bytes have been written, so that a commit never queues behind
+/// much data on the device.
 const FLUSH_INTERVAL_BYTES: usize = 1 << 20;
 
 pub(super) struct BlobFile<D> {
@@ -46,8 +47,8 @@ impl<D: PageDevice> BlobFile<D> {
         }
     }
 
-    /// Writes blobs consecutively into free space, leaving at least `spare` extents free. Either all are written or
-    /// none.
+    /// Writes blobs consecutively into free space, leaving at least `spare` extents free. Either all of the blobs are
+    /// written or none.
     pub async fn append(
         &self,
         stream: BlobStream,
@@ -106,7 +107,8 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(FileRange { offset: at.offset, len: at.len.into() })
     }
 
-    /// Allocates more free extents from the file system, or a single one if there is no space for the usual number.
+    /// Allocates more free extents from the file system: the usual number, or a single one if there is no space for
+    /// that many.
     pub async fn allocate_extents(&self) -> Result<(), StoreError> {
         let growth = self.extents.borrow().extents_per_allocation();
         let allocated = match self.allocate_extents_up_to(growth).await {

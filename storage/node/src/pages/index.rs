@@ -1,7 +1,7 @@
 //! The index from page number to entry: a copy-on-write radix tree whose nodes are blobs.
 //!
-//! Leaves are level 1. Node `n` of a level holds the keys from `n * FANOUT` on, which are pages or nodes of the level
-//! below.
+//! Leaves are level 1. Node `n` of a level holds the keys from `n * FANOUT` on. In a leaf the keys are page numbers,
+//! and in an inner node they are the numbers of nodes on the level below.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,14 +19,15 @@ use super::migration::VERSION_1_FANOUT;
 use super::store::{MAX_CONCURRENT_READS, PageStore};
 use crate::signal::yield_now;
 
-/// The number of keys per node. It is small, because in a very large store each changed page rewrites a separate leaf.
+/// The number of keys per index node. It is kept small because, in a very large store, each changed page causes a
+/// separate leaf to be rewritten.
 pub(super) const FANOUT: u64 = 64;
 /// The maximum height of the tree, which is enough for 2^48 pages.
 pub(super) const MAX_HEIGHT: u32 = 8;
 
 /// A key with its new entry, or with `None` to remove it.
 pub(super) type Edit = (u64, Option<PageEntry>);
-/// The levels and numbers of the nodes that must be rewritten even if their entries do not change.
+/// The levels and numbers of the index nodes that must be rewritten even if their entries do not change.
 pub(super) type NodesToMove = BTreeSet<(u32, u64)>;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,7 +54,8 @@ pub(super) struct NodeRef {
     pub blob: BlobRef,
 }
 
-/// A traversal that visits each node covering a range of pages once, with the leaves in ascending order.
+/// A traversal of the index tree. It visits once each node that covers part of a range of pages, with the leaves in
+/// ascending order.
 pub(super) struct TreeWalk {
     tree: Tree,
     pages: Range<u64>,
@@ -66,7 +68,8 @@ impl TreeWalk {
         Self { tree, pages, pending_nodes: root.into_iter().collect() }
     }
 
-    /// Returns the next inner node, or the next leaves covering about `page_count` pages, which are read concurrently.
+    /// Returns the next inner node of the index tree, or the next leaves covering about `page_count` pages. The leaves
+    /// are read concurrently.
     pub async fn next<D: PageDevice>(
         &mut self,
         store: &PageStore<D>,
@@ -95,7 +98,8 @@ impl TreeWalk {
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// Looks up the entry of an index node, or of a page if `level` is 0.
+    /// Looks up the entry for `key` at a level of the index tree: a page's entry if `level` is 0, and otherwise an
+    /// index node's.
     pub(super) async fn find_entry(
         &self,
         tree: Tree,
@@ -172,7 +176,7 @@ impl<D: PageDevice> PageStore<D> {
         })
     }
 
-    /// Returns a node's current location, if it exists, and its entries after the edits.
+    /// Returns an index node's current location, if the node exists, and its entries after applying `edits`.
     async fn edit_node(
         &self,
         tree: Tree,

@@ -13,7 +13,7 @@ pub enum StoreBug {
     CleanerDropsCorruptPage,
     /// A commit that runs out of space frees the blobs that it would have replaced.
     FailedCommitFreesLiveBlobs,
-    /// Space is freed although a reader may still look at it.
+    /// Space in the page file is freed although a read in progress may still use it.
     ReadersIgnored,
     /// During a format migration, the old index is freed before the new one is current.
     MigrationFreesEarly,

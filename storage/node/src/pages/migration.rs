@@ -1,7 +1,8 @@
-//! Migration of version 1 page stores (formats 2 and 3), which are files of 8 KiB slots.
+//! Migration of version 1 page stores (on-disk formats 2 and 3), which are files of 8 KiB slots.
 //!
-//! They can be read as they are. Before the first change, one commit replaces the index with a new one that refers to
-//! the same slots. The cleaner then compresses the slots incrementally, so the disk never has to hold the store twice.
+//! Such a store can be read as it is. Before its first change, one commit replaces the index with a new one that refers
+//! to the same slots. Garbage collection then compresses the slots incrementally, so the disk never has to hold the
+//! store twice.
 
 use std::collections::BTreeSet;
 

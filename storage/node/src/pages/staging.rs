@@ -21,12 +21,13 @@ const IMAGES_PER_YIELD: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpdateAction {
     Replace,
-    /// Update the existing entry, which has this LSN, keeping the blobs that the update does not replace.
+    /// Update the page's existing index entry, keeping the blobs that the update does not replace. The value is the
+    /// existing entry's LSN.
     Amend(Lsn),
     Remove,
 }
 
-/// A change of one page, compressed once for any number of stores.
+/// A change to one page. It is compressed once, and can then be written to any number of page stores.
 #[derive(Debug)]
 pub struct PageUpdate {
     pub(super) page: PageId,

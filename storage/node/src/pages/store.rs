@@ -65,8 +65,8 @@ pub struct PageStore<D> {
     pub(super) file: BlobFile<D>,
     pub(super) current_superblock: RefCell<Superblock>,
     pub(super) applied_lsns: RefCell<BTreeMap<SegmentId, Lsn>>,
-    /// The index entries that are in the journal and not yet in the index tree, by page. The tree's entry for such a
-    /// page may refer to freed space.
+    /// The index entries that are in the journal and not yet in the index tree, by page number. The tree's own entry
+    /// for such a page is stale, and may refer to freed space.
     pub(super) journal: RefCell<BTreeMap<u64, PageEntry>>,
     /// The cache of index nodes, by file offset.
     pub(super) node_cache: RefCell<Lru<u64, Rc<EntryList>>>,
@@ -80,7 +80,8 @@ pub struct PageStore<D> {
     reader_counts: Rc<RefCell<BTreeMap<u64, u32>>>,
 }
 
-/// A read guard. The blobs that were current when it was created are not overwritten until it is dropped.
+/// A guard for reading from the page store. The blobs that were current when the guard was created are not overwritten
+/// until it is dropped.
 pub struct StoreReadGuard {
     commit_sequence: u64,
     reader_counts: Rc<RefCell<BTreeMap<u64, u32>>>,
@@ -310,7 +311,7 @@ impl<D: PageDevice> PageStore<D> {
         StoreReadGuard { commit_sequence, reader_counts: Rc::clone(&self.reader_counts) }
     }
 
-    /// Frees the blobs made obsolete by commits that are older than all active readers.
+    /// Frees the blobs that a commit has made obsolete, if that commit is older than all active readers.
     pub(super) fn release_retired_blobs(&self) {
         let oldest = self
             .reader_counts
@@ -351,8 +352,8 @@ impl<D: PageDevice> PageStore<D> {
         }))
     }
 
-    /// Walks the index to find the free space, reading about 20 bytes per page. Must be called once, before the first
-    /// change.
+    /// Walks the index to find the free space, reading about 20 bytes of index per page. Must be called once, before
+    /// the first change to the store.
     ///
     /// # Errors
     /// `Lost` when an index node cannot be read.

@@ -25,7 +25,8 @@ pub(super) struct Superblock {
     pub tree: Tree,
     /// The blobs that hold the table of each segment's applied LSN.
     pub applied_lsn_table: Vec<BlobRef>,
-    /// The journal's blobs, oldest first. Their entries take precedence over the tree's.
+    /// The blobs of the page store's journal, oldest first. Their index entries take precedence over those in the index
+    /// tree.
     pub journal: Vec<BlobRef>,
 }
 
@@ -80,7 +81,7 @@ impl Superblock {
         is_sound.then_some(Self { sequence: u64_at(bytes, 24), tree, applied_lsn_table, journal })
     }
 
-    /// Returns the blobs of the table of applied LSNs and of the journal.
+    /// Returns the blobs that hold the table of applied LSNs, and those that hold the journal.
     pub fn table_and_journal_blobs(&self) -> impl Iterator<Item = BlobRef> {
         self.applied_lsn_table.iter().chain(&self.journal).copied()
     }

@@ -28,7 +28,7 @@ use crate::time_slice::yield_if_due;
 type CoalesceLimits = BTreeMap<PgId, Lsn>;
 
 /// How many page images an idle storage node process writes per periodic tick. The limit exists because the node cannot
-/// detect whether an engine on the same machine is busy.
+/// detect whether a database instance on the same machine is busy.
 const IDLE_IMAGES_PER_TICK: usize = 1024;
 
 /// The number of a chunk's index entries examined before yielding to the shard's other work.
@@ -37,9 +37,10 @@ const ENTRIES_PER_YIELD: usize = 512;
 /// The reason for coalescing a chunk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CoalesceReason {
-    /// The log has reached the number of full chunks at which coalescing starts, or is out of space.
+    /// Coalescing is needed because the log has reached the number of full chunks at which it starts, or is out of
+    /// space.
     LogPressure,
-    /// Coalescing is optional, and may write up to this many images.
+    /// Coalescing is optional, and may write up to this many page images.
     Opportunistic(usize),
 }
 
@@ -47,14 +48,15 @@ pub(super) enum CoalesceReason {
 pub(super) enum CoalesceBlocker {
     /// The VDL and the read floor are not yet known to have reached this LSN.
     AwaitingPositions(Lsn),
-    /// Every segment of a protection group is missing records.
+    /// Coalescing is blocked because every segment of some protection group is missing records.
     MissingRecords,
     /// A transfer of pages to a peer needs them as of a fixed LSN. Coalescing the chunk would advance the page images
     /// beyond that LSN.
     PinnedByTransfer,
 }
 
-/// The state of out-of-order records, which are waiting for a gap to be filled.
+/// The state of a segment's out-of-order records, which arrived above a gap in its log and are waiting for the gap to
+/// be filled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OutOfOrderRecords {
     Retained,
@@ -77,14 +79,14 @@ pub(super) struct CoalesceState {
     pub(super) bulk_load_requested_lsn: Cell<Lsn>,
     is_active: Cell<bool>,
     /// Whether coalescing is waiting for a newer VDL or read floor to be persisted, for a segment to receive missing
-    /// records, or for a read to release the chunk.
+    /// records, or for a read to release the log chunk that is to be coalesced.
     is_blocked: Cell<bool>,
     has_yielded: Cell<bool>,
     /// Whether the shard rejects records that arrive after a gap in their segment's log. Set when such records had to
     /// be dropped for lack of space.
     is_rejecting_out_of_order: Cell<bool>,
-    /// The periodic tick after which idle coalescing last ran, and how many more images it may write before the next
-    /// tick.
+    /// The periodic tick after which coalescing last ran on an idle shard, and how many more page images it may write
+    /// before the next tick.
     idle_budget: Cell<(u64, usize)>,
     /// Whether a tail (log-only) segment may have accumulated enough old records to drop since the last check.
     is_trim_due: Cell<bool>,
@@ -96,7 +98,8 @@ impl CoalesceState {
         self.is_active.get()
     }
 
-    /// Returns whether coalescing has been blocked since the last call. The caller must then wake the background loop.
+    /// Returns whether coalescing has been blocked since the last call. If so, the caller must wake the background
+    /// loop.
     pub(super) fn take_blocked(&self) -> bool {
         self.is_blocked.take()
     }
@@ -110,12 +113,12 @@ impl CoalesceState {
         self.has_yielded.set(has_yielded);
     }
 
-    /// Counts one page image against the budget of idle coalescing.
+    /// Counts one page image against the limit on images that coalescing may write per tick while the shard is idle.
     pub(super) fn spend_idle_budget(&self) {
         self.idle_budget.update(|(tick, left)| (tick, left.saturating_sub(1)));
     }
 
-    /// Makes the next pass of the background loop check whether tail segments can be trimmed.
+    /// Makes the next pass of the background loop check whether tail (log-only) segments can be trimmed.
     pub(super) fn request_trim(&self) {
         self.is_trim_due.set(true);
     }
@@ -150,8 +153,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Coalesces at most one chunk, because a backlog can last as long as a bulk load, and repair must not wait for it
-    /// to end.
+    /// Coalesces at most one log chunk per call. A backlog of chunks can last as long as a bulk load, and repair must
+    /// not have to wait for it to end.
     async fn coalesce_if_due(&self) -> Result<(), ShardError> {
         let urge = self.coalesce_reason().filter(|_| !self.is_closed.get());
         self.coalescing.is_active.set(urge.is_some());
@@ -182,7 +185,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Determines the free space of every page store, which is required before its first change.
+    /// Determines the free space of every page store. That must be done before a store is first changed.
     pub(super) async fn find_free_space(&self) -> Result<(), ShardError> {
         for (slot, node) in self.nodes.iter().enumerate() {
             if node.is_free_space_known.get() || node.needs_rebuild.get() {
@@ -216,8 +219,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns how many more page images idle coalescing may write before the next periodic tick. Applies only to a
-    /// node that is alone in its shard.
+    /// Returns how many more page images may be written by coalescing while idle, before the next periodic tick.
+    /// Applies only to a node that is alone in its shard.
     fn remaining_idle_budget(&self) -> Option<usize> {
         let ticks = self.handle.periodic_ticks();
         if self.coalescing.idle_budget.get().0 != ticks {
@@ -318,8 +321,8 @@ impl<S: Storage> Shard<S> {
             || self.log.full_chunks().first().is_some_and(|chunk| is_pinned(chunk))
     }
 
-    /// Removes from `limits` the segments that keep only their log and get no page images. Returns whether those
-    /// segments have dropped all their valid records in the chunk.
+    /// Removes from `limits` the log-only segments, which store records but no page images. Returns whether every such
+    /// segment has already dropped all the valid records that it has in the chunk.
     fn exclude_log_only_segments(
         &self,
         chunk: &Chunk,
@@ -366,7 +369,7 @@ impl<S: Storage> Shard<S> {
         self.coalescing.is_rejecting_out_of_order.set(self.coalescing.is_rejecting_out_of_order.get() || any);
     }
 
-    /// Accepts out-of-order records again once half of the log is free.
+    /// Resumes accepting records that leave a gap in a segment's log, once half of the shard's log is free.
     fn resume_out_of_order_records(&self) {
         if self.coalescing.is_rejecting_out_of_order.get()
             && self.log.available_chunk_count() >= self.log.full_chunks().len()
@@ -381,8 +384,8 @@ impl<S: Storage> Shard<S> {
     /// Returns the LSN up to which each protection group in the chunk may be coalesced, or the reason why some of the
     /// chunk's records cannot be coalesced yet.
     ///
-    /// A segment that is behind the other segments in the shard does not block them. It receives their images, and
-    /// continues from there.
+    /// A segment that is behind the other segments in the shard does not block their coalescing. It receives their page
+    /// images, and continues from the LSN of those images.
     fn coalesce_limits(
         &self,
         chunk: &Chunk,
@@ -558,7 +561,8 @@ impl<S: Storage> Shard<S> {
         self.nodes.iter().find_map(of_node)
     }
 
-    /// Whether a record is in a truncated LSN range according to any node that holds its protection group.
+    /// Whether a record is in a truncated LSN range, according to any node that has a segment of the record's
+    /// protection group.
     pub(super) fn is_truncated_on_any_node(&self, pg: PgId, lsn: Lsn) -> bool {
         (0..self.nodes.len()).any(|slot| self.is_record_truncated(slot, pg, lsn))
     }

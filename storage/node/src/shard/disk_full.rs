@@ -42,7 +42,8 @@ impl DiskSpaceState {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Reports a full disk immediately, and again after every periodic tick for as long as it stays full.
+    /// Reports a full disk to the writers immediately, and again after every periodic tick for as long as it stays
+    /// full.
     pub(super) fn report_disk_full(&self) {
         let ticks = self.handle.periodic_ticks();
         if self.disk_space.last_check_tick.replace(Some(ticks)) != Some(ticks) {
@@ -73,8 +74,8 @@ impl<S: Storage> Shard<S> {
     /// Allows the use of reserved space if the message requests it. While that is allowed, the writer sends only
     /// records that free space.
     ///
-    /// The log's reserved chunks are used first. The disk's reserved space may be shared with other nodes, and could
-    /// run out before a quorum has stored the records.
+    /// The log's reserved chunks are used first, because the disk's reserved space may be shared with other nodes and
+    /// could run out before a quorum has stored the records.
     pub(super) fn unlock_reserve_if_requested(&self, message: &Message) {
         if !matches!(message, Message::StatusRequest(ask) if ask.request == USE_RESERVE_REQUEST_ID) {
             return;
@@ -90,8 +91,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Whether a writer has recently requested the use of reserved space, so that its records may use most of one of
-    /// the log's reserved chunks.
+    /// Whether a writer has recently requested the use of reserved space. Its records may then fill most of one of the
+    /// log's reserved chunks.
     pub(super) fn is_log_reserve_unlocked(&self) -> bool {
         let asked_at = self.disk_space.reserve_request_tick.get();
         asked_at.is_some_and(|nudge| self.handle.periodic_ticks() < nudge + USE_RESERVE_DURATION.as_secs())

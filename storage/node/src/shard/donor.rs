@@ -1,7 +1,7 @@
 //! Sends page images to a peer that is too far behind to catch up from this node's log.
 //!
-//! `CatchUp` decides when a message is sent, and keeps the images from advancing beyond the transfer's LSN. The read
-//! loop materialises the pages here, one message ahead.
+//! `CatchUp` decides when a message is sent, and keeps this node's images from advancing beyond the transfer's LSN. The
+//! code here runs in the read loop, and materialises the pages one message ahead.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -23,14 +23,15 @@ use crate::pages::transfer::to_stored_page;
 /// The maximum number of pages in one message of a page transfer. The number is also limited to an eighth of the page
 /// cache's size.
 const MAX_MESSAGE_PAGES: usize = 128;
-/// The maximum number of pages in a message that need log records applied, which is much slower than reading an image.
+/// The maximum number of pages in one message that must be materialised by applying log records, which is much slower
+/// than reading an image.
 const MAX_MATERIALISED_PAGES: usize = 32;
 /// How many pages are materialised concurrently, since each waits for its image and records to be read.
 const CONCURRENT_PAGES: usize = 16;
 /// The maximum number of stored pages examined for one message.
 const MAX_SCANNED_PAGES: usize = 1024;
-/// A segment that is missing records from more than this many chunks is sent pages, even if the log still has all the
-/// records. A frequently changed page is then sent only once.
+/// A segment that is missing records from more than this many log chunks is sent pages instead, even if the log still
+/// has all the records. A frequently changed page is then sent once, rather than as many records.
 const MAX_RECORD_CATCH_UP_CHUNKS: usize = 8;
 
 /// Data that was read ahead for an outgoing page transfer.
@@ -44,7 +45,7 @@ pub(super) struct DonorReadAhead {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Offers page images to a peer that requested records which are no longer in the log.
+    /// Offers page images to a peer whose requested records are no longer in the log.
     pub(super) fn offer_images(
         &self,
         slot: usize,
@@ -67,7 +68,7 @@ impl<S: Storage> Shard<S> {
             && self.log.chunks_overlapping(pg, above, coalesced).len() > MAX_RECORD_CATCH_UP_CHUNKS
     }
 
-    /// Sends a message of pages, and prepares the next one while it is in transit.
+    /// Sends a peer one message of page images, and prepares the next message while that one is in transit.
     pub(super) async fn serve_images(&self, to: SenderId, request: Images) -> Result<(), ShardError> {
         let id = TransferId::from_message(&request);
         if let Some(slot) = self.slot_of_segment(request.from) {

@@ -28,11 +28,12 @@ const URGENT_CHAIN_RECORDS: u32 = 16 * LONG_CHAIN_RECORDS;
 /// While writes are arriving, a page that a read has built is stored as an image only if the read applied at least this
 /// many records. With fewer, it is cheaper to apply them again on the next read.
 const MIN_READ_RECORDS_FOR_IMAGE: usize = 32;
-/// Pages materialised by reads are stored once this many have accumulated, or at the next periodic tick.
+/// Pages that reads have materialised are stored as new images once this many have accumulated, or at the next periodic
+/// tick.
 const IMAGE_BATCH_PAGES: usize = 1024;
 
-/// Tracks hot pages, and the number of records that each has had since its last image. It contains only pages with
-/// records in the log, which bounds its size.
+/// Tracks hot pages (those with many log records), and the number of records that each has had since its last image.
+/// Only pages with records in the log are tracked, which bounds the memory use.
 #[derive(Debug, Default)]
 pub(super) struct HotPages {
     record_counts: HashMap<PageId, u32, PageHash>,
@@ -40,7 +41,7 @@ pub(super) struct HotPages {
     long_chain_pages: Vec<PageId>,
     /// Whether any page has at least [`URGENT_CHAIN_RECORDS`] log records newer than its image.
     pub(super) has_urgent_page: bool,
-    /// The pages to which one read has had to apply log records since their last image was written.
+    /// The pages that one read has had to materialise, by applying log records, since their last image was written.
     pages_read_once: HashSet<PageId, PageHash>,
     /// The pages whose log records have had to be applied by two reads. Each is kept as the second read built it, ready
     /// to be stored as an image.
@@ -63,7 +64,8 @@ impl HotPages {
         !self.materialised_pages.is_empty()
     }
 
-    /// Removes and returns the version of a page that a read has built, if its LSN makes it usable as the new image.
+    /// Removes and returns the version of a page that a read has materialised, if its LSN is in the range of `target`,
+    /// so that it can be stored as the new image.
     pub(super) fn take_materialised_page(&mut self, page: PageId, target: ImageTarget) -> Option<Page> {
         self.materialised_pages
             .remove(&page)
@@ -109,15 +111,15 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Whether the node should apply `records` log records to a page itself, rather than send them to the reader. It
-    /// should if the result will be stored as a new image.
+    /// Whether the node should apply `records` log records to a page itself, rather than send them to the reader to
+    /// apply. The node should do so if the resulting page will be stored as a new image.
     pub(super) fn should_materialise_for_read(&self, page: PageId, records: usize) -> bool {
         records >= MIN_READ_RECORDS_FOR_IMAGE
             || self.coalescing.hot_pages.borrow().pages_read_once.contains(&page)
                 && !self.handle.has_recent_writes()
     }
 
-    /// Records that a page's reader was sent `records` records to apply itself.
+    /// Notes that a read of `page` was answered with `records` log records that the reader must apply itself.
     pub(super) fn on_records_served(&self, page: PageId, records: usize) {
         self.update_counters(|counters| counters.records_applied += records as u64);
         if records > 0 && !self.handle.has_recent_writes() {
@@ -125,7 +127,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Writes new images of the pages that have many log records, up to the highest LSN that may be coalesced.
+    /// Writes new images of the pages that have many log records. The images include records up to the highest LSN that
+    /// may be coalesced.
     pub(super) async fn store_hot_pages(&self) -> Result<(), ShardError> {
         let long = self.coalescing.hot_pages.borrow_mut().take_long_chain_pages();
         let made: Vec<(PageId, Lsn)> = self
@@ -159,8 +162,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the highest LSN that a protection group's images may contain now, or `None` if no node can write images
-    /// for it.
+    /// Returns the highest LSN that a protection group's page images may include now, or `None` if no node can write
+    /// images for the group.
     pub(super) fn current_image_limit(&self, pg: PgId) -> Option<Lsn> {
         let held = self
             .highest_scl(pg, Lsn::ZERO, OutOfOrderRecords::Retained)

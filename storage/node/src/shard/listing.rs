@@ -46,7 +46,8 @@ impl RecordListing {
     }
 }
 
-/// A list of record locations, cached between two requests of a peer. It does not keep its chunks from being recycled.
+/// A list of record locations, cached between two requests from a peer. It does not keep the log chunks that it points
+/// into from being recycled.
 struct CachedListing {
     segment: SegmentId,
     after_lsn: Lsn,
@@ -55,8 +56,8 @@ struct CachedListing {
     entries: VecDeque<(usize, IndexEntry)>,
 }
 
-/// Caches the locations of records that were found for a peer but not sent yet, oldest list first. The lists end at or
-/// below the SCL, so no new record can fall within them.
+/// Caches lists of the locations of records that were found for a peer but not sent yet, oldest list first. The lists
+/// end at or below the SCL, so no new record can fall within them.
 #[derive(Default)]
 pub(super) struct ListingCache(VecDeque<CachedListing>);
 
@@ -80,9 +81,9 @@ impl ListingCache {
         }
     }
 
-    /// Removes and returns the cached record locations that continue after LSN `after`, unless one of their chunks has
-    /// been recycled. `after` may lie within the cached list, because another node may have served some of the peer's
-    /// requests.
+    /// Removes and returns the cached record locations that continue after LSN `after`, unless one of the log chunks
+    /// that they point into has been recycled. `after` may lie within the cached list, because another node may have
+    /// served some of the requesting peer's earlier requests.
     pub(super) fn take(&mut self, segment: SegmentId, after: Lsn) -> Option<RecordListing> {
         let covers = |kept: &CachedListing| {
             kept.segment == segment

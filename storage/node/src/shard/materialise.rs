@@ -35,8 +35,8 @@ const MIN_OFFLOADED_RECORDS: usize = 16;
 pub(super) enum MaterialiseError {
     /// The node's image is damaged.
     DamagedImage,
-    /// The stored image has this LSN, which is above the read point. Either the read is late, or the node has lost its
-    /// read floor.
+    /// The stored image has this LSN, which is above the read point. Either the read arrived after the read floor had
+    /// passed its read point, or the node has lost its read floor.
     NewerImage(Lsn),
     /// The node's copy of a block is damaged.
     DamagedBlock(Box<RecordLocation>),
@@ -44,7 +44,7 @@ pub(super) enum MaterialiseError {
     BrokenChain,
     /// The node's page store is damaged beyond use, and is being rebuilt.
     LostStore,
-    /// The segment is a tail (log-only) segment, and has dropped the needed records in the meantime.
+    /// The segment is a tail (log-only) segment, and has dropped the needed records since the read was accepted.
     RecordsTrimmed,
     /// A shard-wide error that is not specific to this page.
     Shard(ShardError),
@@ -94,8 +94,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns the LSN up to which a node's images contain a protection group's records. All later records are in the
-    /// log.
+    /// Returns the LSN up to which a node's page images include all of a protection group's records. All later records
+    /// are in the log.
     pub(super) fn applied_lsn(&self, slot: usize, pg: PgId) -> Lsn {
         let node = &self.nodes[slot];
         let segment = node.segment_by_group.borrow().get(&pg).copied();
@@ -171,7 +171,8 @@ impl<S: Storage> Shard<S> {
         self.apply_records_at(work, slot, pg, page, &found).await
     }
 
-    /// Applies the given records, except truncated ones, and also returns how many were applied.
+    /// Applies the given records to a page, skipping truncated ones. Returns the page and the number of records
+    /// applied.
     pub(super) async fn apply_records_at(
         &self,
         work: &PageJobPool,
@@ -347,7 +348,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether a record was truncated by a recovery, according to the node's segment.
+    /// Whether a record was truncated by a recovery, according to the truncation history of the node's segment.
     pub(super) fn is_record_truncated(&self, slot: usize, pg: PgId, lsn: Lsn) -> bool {
         let node = &self.nodes[slot];
         let by_group = node.segment_by_group.borrow();
@@ -364,10 +365,10 @@ fn block_address(location: &RecordLocation, slot: usize) -> BlockAddress {
     (location.chunk.generation, location.entry.block_offset(slot))
 }
 
-/// Reads the blocks that hold a page's records in batches. A hot page can have thousands of records between two images,
-/// each in a different block.
+/// Reads ahead, in batches, the log blocks that hold a page's records. A frequently changed page can have thousands of
+/// records between two images, each in a different block.
 struct BlockReadAhead {
-    /// One record location in each block, in the order in which the blocks are needed.
+    /// One record location for each log block to read, in the order in which the blocks are needed.
     planned_reads: Vec<RecordLocation>,
     /// The index in `planned_reads` of the first block that has not been read.
     next_read_index: usize,

@@ -14,9 +14,10 @@ use crate::error::ShardError;
 
 /// How long coalescing runs between two pauses.
 const TIME_BETWEEN_PAUSES: Duration = Duration::from_millis(1);
-/// The longest pause of coalescing, used while the log has no backlog of chunks to coalesce.
+/// The longest pause that coalescing makes for other threads. It applies while the log has no backlog of chunks to
+/// coalesce.
 const MAX_PAUSE: Duration = Duration::from_millis(16);
-/// Coalescing no longer pauses for other threads when the log is this full, in thousandths.
+/// How full the log must be, in thousandths, for coalescing to stop pausing for other threads.
 const NO_PAUSE_FILL_PERMILLE: u16 = 500;
 /// CPU contention is measured over periods of at least this length.
 const MEASUREMENT_PERIOD: Duration = Duration::from_millis(50);
@@ -35,7 +36,7 @@ pub trait Scheduler: Send + Sync {
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()>;
 }
 
-/// The priority of writing page images. `Low` work pauses while other threads need the CPUs.
+/// The priority of writing page images. Work with `Low` priority pauses while other threads need the CPUs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
     Normal,
@@ -70,8 +71,8 @@ impl Pacing {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Pauses if the CPUs are contended. Called between the steps of writing images. Full chunks are still indexed
-    /// promptly, because that frees memory.
+    /// Pauses coalescing if the CPUs are contended. Called between the steps of writing page images. After a pause, the
+    /// indexes of full log chunks are written at once, because that frees memory.
     pub(super) async fn pause_if_contended(&self, priority: Priority) -> Result<(), ShardError> {
         let Some(scheduler) = self.handle.scheduler.as_deref().filter(|_| priority == Priority::Low) else {
             return Ok(());
@@ -88,7 +89,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether a shutdown, a repair, a hot page or a shortage of space is waiting for the background loop.
+    /// Whether the background loop has urgent work: a shutdown, a repair, a page with many records since its last
+    /// image, or a shortage of space.
     fn is_background_urgent(&self) -> bool {
         self.is_closed.get()
             || !self.is_running.get()

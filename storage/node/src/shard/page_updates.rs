@@ -20,7 +20,8 @@ use crate::pages::store::MAX_CONCURRENT_READS;
 use crate::signal::yield_now;
 use crate::time_slice::yield_if_due;
 
-/// Pending page updates are written to the page stores when they reach this size, or `STAGE_BATCH_PAGES` pages.
+/// Pending page updates are written to the page stores when they reach this size in bytes, or when there are
+/// `STAGE_BATCH_PAGES` of them.
 const STAGE_BATCH_BYTES: usize = 128 << 10;
 const STAGE_BATCH_PAGES: usize = 1024;
 /// A page with more new log records than this gets a new image, instead of having the records stored with its old image
@@ -42,16 +43,16 @@ const LOOK_AHEAD_MAX_FILL_PERMILLE: u16 = 950;
 pub(super) enum UpdateOutcome {
     /// Every node with a usable page store has all the updates.
     Complete,
-    /// Some updates were not written, because space or the allowed number of images ran out, or a page has no undamaged
-    /// copy. The log records are still needed.
+    /// Some page updates were not written, because space or the allowed number of images ran out, or a page has no
+    /// undamaged copy. The log records for those updates are still needed.
     Incomplete,
 }
 
-/// The LSN range that a page's stored image should reach.
+/// The range of LSNs that a page's stored image should be brought up to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ImageTarget {
     pub pg: PgId,
-    /// An existing image is sufficient if it contains the record with this LSN.
+    /// An existing page image needs no update if it already includes the record with this LSN.
     pub min_lsn: Lsn,
     /// A new image includes all records up to this LSN.
     pub max_lsn: Lsn,
@@ -242,7 +243,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Computes a page's update from one node's data. All page stores must have the same version of the page. The old
-    /// image is read only if a new one is needed.
+    /// image is read only if a new image must be built.
     async fn compute_update_from_node(
         &self,
         slot: usize,
@@ -289,7 +290,7 @@ impl<S: Storage> Shard<S> {
             .0)
     }
 
-    /// Stages the pending updates in all stores, where they stay invisible until the commit.
+    /// Stages the pending page updates in all page stores, where they stay invisible until the commit.
     async fn stage_pending_updates(&self, pass: &mut UpdatePass) -> Result<UpdateOutcome, ShardError> {
         let updates = &std::mem::take(&mut pass.pending_updates);
         pass.pending_bytes = 0;

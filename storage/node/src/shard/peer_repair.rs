@@ -21,7 +21,7 @@ use crate::log::lookup::RecordLocation;
 use crate::pages::blob::decompress;
 use crate::pages::error::StoreError;
 
-/// The maximum number of pages per gossip round that are requested or waiting to be stored.
+/// The maximum number of pages under repair that are requested from peers or waiting to be stored, per gossip round.
 const MAX_PAGES_PER_ROUND: usize = 128;
 
 /// The pages that are being repaired from peers.
@@ -31,7 +31,7 @@ pub(super) struct PageRepair {
     pg: PgId,
     /// The peer's page must contain every record up to this LSN.
     min_lsn: Lsn,
-    /// The page received from a peer, in its stored form, and the LSN up to which it is complete.
+    /// The page received from a peer, in its stored form, and the LSN up to which it includes all records.
     received_page: Option<(Page, Lsn)>,
 }
 
@@ -42,7 +42,7 @@ impl<S: Storage> Shard<S> {
         wanted.min_lsn = wanted.min_lsn.max(min_lsn);
     }
 
-    /// Queues a repair from peers for every page that has a record in a block.
+    /// Queues a repair from peers for every page that has a record in this log block.
     pub(super) async fn queue_block_peer_repair(
         &self,
         pg: PgId,
@@ -77,8 +77,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Sends a peer a page as of the highest LSN that cannot be truncated. If the request cannot be served, the peer
-    /// tries another node.
+    /// Sends a page to a peer that is repairing its own copy. The page is read as of the highest LSN that can no longer
+    /// be truncated. If the request cannot be served, the peer tries another node.
     pub(super) fn serve_repair_page(&self, slot: usize, to: SenderId, core: &SegmentCore, read: ReadPage) {
         let read_point = core.coalesce_limit();
         if read_point >= read.pg_tail && core.check_page_read(&read).is_ok() {
@@ -95,8 +95,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Stores the pages received from peers as images, unless a page is newer than the highest LSN that may be
-    /// coalesced.
+    /// Stores as images the pages that peers have sent for a repair, except those newer than the highest LSN that page
+    /// images may currently include.
     pub(super) async fn store_repair_pages(&self) -> Result<(), ShardError> {
         if self.repairs.peer_repairs.borrow().is_empty() {
             return Ok(());

@@ -14,7 +14,7 @@ use crate::log::ring::{MAX_REUSED_VEC_CAPACITY, WriteGroup};
 /// queued writes are searched for a match.
 const DUPLICATE_SEARCH_DEPTH: usize = 8;
 
-/// A write requested by segment state machines, and the nodes that share it.
+/// A log write requested by segment state machines, and the nodes that share that write.
 #[derive(Clone, Debug)]
 pub struct PendingWrite {
     /// The data to write.
@@ -30,13 +30,13 @@ pub struct PendingWrite {
 /// The data of a pending log write.
 #[derive(Clone, Debug)]
 pub enum WriteContent {
-    /// Log records with the VDL and other positions that were sent with them, or those positions alone.
+    /// Log records together with the VDL and other LSNs that were sent with them, or those LSNs alone.
     Records {
         /// The segments' protection group.
         pg: PgId,
         /// The log records, or `None` if only positions such as the VDL are written.
         batch: Option<RecordBatch>,
-        /// The VDL, read floor and other positions that are logged with the records.
+        /// The VDL, read floor and other LSNs that are logged with the records.
         positions: LogPositions,
     },
     /// Node state: a segment's control state, possibly with its truncation history, or the state of the page store.
@@ -64,18 +64,19 @@ pub enum StateWriteReason {
 pub enum CompletedWrite {
     /// A new segment's initial state is durable.
     SegmentCreated(usize, SegmentId),
-    /// A segment's VDL and other positions, written without records, are durable.
+    /// A segment's VDL and other LSNs, which were written without any records, are durable.
     Positions(usize, SegmentId, PersistToken),
     /// A segment's log records are durable.
     Records(usize, SegmentId, PersistToken),
     /// A segment's control state is durable.
     Control(usize, SegmentId, ControlToken),
-    /// The log entry that records a commit of a node's page store is durable.
+    /// The log entry that notes a commit of a node's page store has become durable.
     StoreCommit(usize),
 }
 
 impl CompletedWrite {
-    /// Returns the node's slot, and the segment if the write belongs to one.
+    /// Returns the node's slot (index in the shard), and the segment that the write belongs to, or ID zero if there is
+    /// none.
     #[inline]
     pub fn slot_and_segment(&self) -> (usize, SegmentId) {
         match *self {
@@ -87,8 +88,8 @@ impl CompletedWrite {
         }
     }
 
-    /// Whether this completed write makes it unnecessary to report the earlier write `other`, because both are of the
-    /// same kind and segment.
+    /// Whether reporting this completed write makes it unnecessary to report the earlier write `other`, because both
+    /// are of the same kind and for the same segment.
     #[inline]
     pub fn supersedes(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
@@ -100,9 +101,11 @@ impl CompletedWrite {
 /// space.
 #[derive(Default)]
 pub struct PendingWrites {
-    /// Pending writes of control state, and of positions such as the VDL without records. They are written first.
+    /// The pending writes of control state, and of LSNs such as the VDL that come without records. They are written
+    /// before any records.
     urgent_writes: VecDeque<PendingWrite>,
-    /// Pending writes of log records, with the VDL and other positions that they came with.
+    /// Pending writes of log records, each with the VDL, read floor and other log positions that the writer sent with
+    /// the records.
     record_writes: VecDeque<PendingWrite>,
     /// The writes that did not fit in the log on an earlier attempt. They are written before other records. Some
     /// records of such a write may already be in the log.
@@ -121,7 +124,7 @@ pub struct WriteBatch {
     /// How many of the first write groups (units that the log appends) are urgent. Urgent writes may use reserved log
     /// space, which ordinary records may not.
     urgent_group_count: usize,
-    /// Whether the start of the first record batch is already in the log.
+    /// Whether the first batch of records in this write is partly in the log already.
     pub is_partly_written: bool,
 }
 
@@ -215,7 +218,7 @@ impl PendingWrites {
             && self.deferred_batch.groups.is_empty()
     }
 
-    /// Whether a write of control state, or of positions such as the VDL, is pending. Such writes may use reserved log
+    /// Whether a write of control state, or of LSNs such as the VDL, is pending. Such writes may use reserved log
     /// space.
     pub fn has_urgent_writes(&self) -> bool {
         !self.urgent_writes.is_empty() || self.deferred_batch.urgent_group_count > 0
@@ -240,7 +243,7 @@ impl PendingWrites {
         load
     }
 
-    /// Puts back the unwritten part of a batch, to be written before other records.
+    /// Puts the unwritten part of a batch back in the queue, to be written before any other records.
     pub fn defer(&mut self, batch: WriteBatch) {
         assert!(self.deferred_batch.groups.is_empty(), "what was carried before was taken first");
         self.deferred_batch = batch;

@@ -1,7 +1,8 @@
-//! An embedded shard compresses the next records of a bulk load while the device writes the previous ones.
+//! Precompression: an embedded shard (one in the writer's process) compresses the next records of a bulk load while the
+//! device writes the previous ones.
 //!
-//! The messages are only fetched and compressed here. The segments receive them, in order, in the write loop's next
-//! iteration.
+//! The writer's messages are only fetched and compressed here. The segments receive them, in order, in the write loop's
+//! next iteration.
 
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
@@ -18,8 +19,8 @@ use crate::log::error::LogError;
 use crate::log::ring::WriteGroup;
 use crate::signal::yield_now;
 
-/// A write with this many compressed blocks is assumed to be part of a bulk load. Ordinary commits are better left to
-/// accumulate in one batch.
+/// A write with this many compressed blocks is assumed to be part of a bulk load. Smaller writes are ordinary commits,
+/// which are better left to accumulate in one batch.
 const MIN_BULK_LOAD_BLOCKS: usize = 4;
 /// The number of blocks compressed before yielding to check for I/O completion.
 const BLOCKS_PER_YIELD: usize = 8;
@@ -38,13 +39,14 @@ impl<S: Storage> Shard<S> {
             && !self.log.is_device_full()
     }
 
-    /// How many more bytes of records may be fetched for the next write.
+    /// How many more bytes of records may be fetched from senders for the next log write.
     #[inline]
     pub(super) fn bytes_left_to_fetch(&self, next: &WriteMessages) -> usize {
         self.max_write_bytes().saturating_sub(batches(&next.messages).map(|batch| batch.bytes().len()).sum())
     }
 
-    /// Appends to the log. Messages that arrive meanwhile are added to `next`, and their records are compressed.
+    /// Appends to the log. Messages that arrive during the write are added to `next`, and their records are compressed
+    /// in advance.
     pub(super) async fn append_and_precompress(
         &self,
         groups: &[WriteGroup],

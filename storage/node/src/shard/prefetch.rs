@@ -28,7 +28,7 @@ const MIN_SCATTERED_BLOCKS: usize = 8;
 const PAGES_SKIPPED_PER_MISS: usize = 7;
 /// The estimated memory use of one record and its location.
 const BYTES_PER_RECORD: usize = 128;
-/// The number of record locations processed between two checks of the time slice.
+/// The number of record locations processed between two checks of whether the task's time slice is used up.
 const LOCATIONS_PER_STEP: usize = 4096;
 /// The number of blocks read at a time: at most a megabyte, unless single records are longer than a block.
 const BLOCKS_PER_READ: usize = 32;
@@ -43,7 +43,8 @@ pub(super) struct PrefetchedRecords {
 }
 
 impl PrefetchedRecords {
-    /// Returns a slice that starts with the record, if it was prefetched from this node's copy.
+    /// Returns a slice that starts with the record at `lsn`, if the record was prefetched from this node's copy of the
+    /// log.
     pub(super) fn record(&self, lsn: Lsn, slot: usize) -> Option<&[u8]> {
         let start = self.offset_by_lsn.get(&lsn).filter(|_| slot == self.slot)?;
         Some(&self.bytes[*start..])
@@ -58,7 +59,8 @@ impl PrefetchedRecords {
     }
 }
 
-/// The pages that are coalesced together, and the locations of their scattered records.
+/// A batch of pages that are coalesced together, and the log locations of those of their records that are scattered
+/// over many blocks.
 #[derive(Default)]
 struct PrefetchBatch {
     pages: Vec<(PageId, ImageTarget)>,
@@ -198,7 +200,7 @@ impl<S: Storage> Shard<S> {
         (blocks.count() >= MIN_SCATTERED_BLOCKS).then_some(found)
     }
 
-    /// Reads each block once, and collects the records at these locations, up to about `max_bytes`.
+    /// Collects the records at these locations, up to about `max_bytes`, reading each log block only once.
     async fn read_in_log_order(
         &self,
         slot: usize,
@@ -261,8 +263,8 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// Returns a sort key for a log block. The low 32 bits of the generation are enough to distinguish all chunks in the
-/// log at one time.
+/// Returns a key that sorts log blocks in log order. It has only the low 32 bits of the chunk's generation, which are
+/// enough to distinguish all chunks that are in the log at one time.
 fn block_sort_key(location: &RecordLocation, slot: usize) -> u64 {
     location.chunk.generation.get() << 32 | (location.entry.block_offset(slot) / SECTOR_BYTES) as u64
 }

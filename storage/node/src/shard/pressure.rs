@@ -1,4 +1,5 @@
-//! Measures how full the log is, and from that how much time coalescing gets between two writes (decision 87).
+//! Measures how full the log is, and derives from that how much time coalescing gets between two log writes (decision
+//! 87).
 
 use std::time::{Duration, Instant};
 
@@ -14,15 +15,15 @@ const MAX_PAUSE: Duration = Duration::from_millis(8);
 /// After a log write, the write loop may pause to let coalescing run. A write of at least this size is followed by the
 /// full pause, and a smaller write by a proportionally shorter one.
 const WRITE_BYTES_FOR_FULL_PAUSE: usize = 64 << 10;
-/// How full the log must be, in thousandths, before the write loop pauses for coalescing. Below this, coalescing gets
-/// only the time that writes leave free.
+/// How full the log must be, in thousandths, before the write loop pauses to let coalescing run. Below this level,
+/// coalescing gets only the time that writes leave free.
 const PAUSE_START_PERMILLE: u16 = 500;
 const FULL_PERMILLE: u16 = 1000;
 /// If the log's fill level changes by this many thousandths, the new level is reported to writers immediately. A
 /// smaller change waits for the next periodic tick.
 const REPORTED_CHANGE_PERMILLE: u16 = 20;
 
-/// How full the log was when that was last reported to writers, and the periodic tick of the report.
+/// The log's fill level as last reported to writers, and the periodic tick at which it was reported.
 #[derive(Clone, Copy, Default)]
 pub(super) struct FillReport {
     fill_permille: u16,
@@ -43,8 +44,8 @@ impl FillReport {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Returns how full the log is, in thousandths. It is 0 until the number of full chunks exceeds the coalescing
-    /// threshold by more than one, and 1000 when there is no chunk for new records.
+    /// Returns how full the log is, in thousandths. The value is 0 until the number of full chunks exceeds the
+    /// coalescing threshold by more than one, and 1000 when no chunk is free for new records.
     pub fn log_fill_permille(&self) -> u16 {
         if self.writes.is_waiting_for_space() {
             return FULL_PERMILLE;
@@ -79,8 +80,8 @@ impl<S: Storage> Shard<S> {
             .min((self.log.full_chunk_count() + self.log.available_chunk_count()) / 2)
     }
 
-    /// Pauses the write loop after a write, so that coalescing can use the thread for as long as it has CPU work. Reads
-    /// and the network keep running.
+    /// Pauses the write loop after a write, so that coalescing can use the thread for as long as coalescing has CPU
+    /// work. Reads and the network keep running.
     pub(super) async fn pause_for_coalescing(&self, written_bytes: usize) {
         if !self.is_coalescing_runnable() || self.handle.slicing != SliceMeasure::Time {
             return;
@@ -103,8 +104,8 @@ fn fill_permille(full: usize, left: usize, lazy: usize) -> u16 {
     (excess * usize::from(FULL_PERMILLE) / (excess + room)) as u16
 }
 
-/// Returns how long the write loop pauses for coalescing. The pause grows quadratically as the log fills beyond
-/// `PAUSE_START_PERMILLE`, so that a small backlog barely affects commits.
+/// Returns how long the write loop pauses so that coalescing can run. The pause grows quadratically as the log fills
+/// beyond `PAUSE_START_PERMILLE`, so that a small backlog barely affects commits.
 fn pause_duration(fill_permille: u16, written_bytes: usize) -> Duration {
     let fill = f64::from(fill_permille.saturating_sub(PAUSE_START_PERMILLE))
         / f64::from(FULL_PERMILLE - PAUSE_START_PERMILLE);

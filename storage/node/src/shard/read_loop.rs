@@ -56,7 +56,7 @@ pub(super) enum ReadJob {
         after: Lsn,
         /// The end of the LSN range (inclusive).
         upto: Lsn,
-        /// The size limit of the response. At least one record is returned.
+        /// The size limit of the response. At least one record is returned, even if it exceeds the limit.
         max_bytes: u32,
     },
     /// Page images for a peer, sent instead of records.

@@ -1,7 +1,7 @@
 //! Stores the pages that a peer sends instead of records.
 //!
 //! The background loop verifies and stages them, one message at a time. A single page store commit then makes them all
-//! current, together with the segment's new position. Until then they are invisible, and a restart discards them.
+//! current, together with the segment's new applied LSN. Until then they are invisible, and a restart discards them.
 
 use futures_util::stream::{self, StreamExt};
 use redoubt_io::Storage;
@@ -45,7 +45,7 @@ pub(super) enum StagingJob {
         segment: SegmentId,
         /// The token to report when the commit is durable.
         token: ControlToken,
-        /// The LSN up to which the pages contain the segment's records.
+        /// The received pages include every record of the segment up to this LSN.
         complete_lsn: Lsn,
     },
 }
@@ -107,7 +107,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Stages received pages. `updates` is `None` if they were damaged, which aborts the transfer.
+    /// Stages pages received from a peer. `updates` is `None` if the pages were damaged, which aborts the transfer.
     async fn stage_received_pages(
         &self,
         slot: usize,
@@ -216,7 +216,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Drops the uncommitted pages of transfers whose sender stopped responding, or whose segment was removed.
+    /// Drops the uncommitted pages of incoming page transfers whose sender stopped responding, or whose receiving
+    /// segment was removed.
     pub(super) fn drop_orphaned_staged_pages(&self) {
         let is_wanted = |(slot, segment): &(usize, SegmentId)| {
             let segments = self.nodes[*slot].segments.borrow();

@@ -95,8 +95,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Queues the newly appended records that discard a page. The log keeps track of them only until their chunk's
-    /// index is written.
+    /// Queues the newly appended records that discard a page. This must be called before a chunk is indexed on disk,
+    /// because the log keeps track of such records only until their chunk's index is written.
     pub(super) fn collect_discards(&self) {
         let mut discards = self.reclaim.discards.borrow_mut();
         let room = MAX_QUEUED_DISCARDS - discards.values().map(VecDeque::len).sum::<usize>();
@@ -115,8 +115,8 @@ impl<S: Storage> Shard<S> {
         whole.map(|(slot, node)| (slot, Rc::clone(&node.store.borrow())))
     }
 
-    /// Applies the queued records that discard a page to the page stores. Such a record does not depend on the page's
-    /// earlier contents, so it is applied as soon as its LSN may be coalesced.
+    /// Applies to the page stores the queued records that discard a page. Such a record does not depend on the page's
+    /// earlier contents, so it is applied as soon as page images may include its LSN.
     async fn store_discards(&self) -> Result<(), ShardError> {
         self.collect_discards();
         // Discards that arrive meanwhile wait until the other background work has run.

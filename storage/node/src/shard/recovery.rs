@@ -36,8 +36,8 @@ pub(crate) struct RecoveredNode {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Opens a shard. Nothing is replayed: images, indexes and log positions are used as they are, and volume recovery
-    /// decides which of the newest records are valid.
+    /// Opens a shard. No records are replayed: page images, indexes and saved LSNs are used as they are, and the
+    /// volume's recovery decides which of the newest records are valid.
     ///
     /// # Errors
     /// `NotFound`, or when the storage fails or is so damaged that no node's state can be read.
@@ -186,7 +186,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether every record of a chunk is contained in durable images on every node.
+    /// Whether every record of a log chunk is included in the durable page images on every node.
     pub(super) fn is_fully_coalesced(&self, chunk: &crate::log::ring::Chunk) -> bool {
         chunk.lsn_ranges().iter().all(|(pg, _, high)| {
             self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.is_segment_retired(*pg)).all(
@@ -331,8 +331,8 @@ async fn open_node<S: Storage>(
     }
 }
 
-/// Scans the parts of indexed chunks that hold records newer than a segment's saved LSN positions (its restore point),
-/// and adds them to `scanned`.
+/// Scans the parts of indexed chunks that hold records newer than a segment's restore point, which is the set of LSN
+/// positions saved with its state. Adds the results to `scanned`.
 async fn scan_above_restore_points<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<ScannedChunk>,
@@ -393,8 +393,8 @@ struct RestoringSegment {
     is_valid: bool,
 }
 
-/// Adjusts a segment's saved LSN positions to the page store's applied LSN, which may have advanced since the positions
-/// were written.
+/// Adjusts a segment's saved LSNs to the page store's applied LSN (up to which its images include all records), which
+/// may have advanced since those LSNs were saved.
 fn adjust_restore_point(point: RestorePoint, applied: Lsn) -> RestorePoint {
     if applied <= point.complete_lsn {
         // Only a store that was lost can have an applied LSN below the collected one.

@@ -136,7 +136,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Appends a damaged block's records again, for the node that lost them.
+    /// Appends the records of a damaged log block again, for the node whose copy of them was lost.
     async fn repair_block(&self, slot: usize, pg: PgId, found: &RecordLocation) -> Result<(), ShardError> {
         if self.nodes.len() == 1 {
             return self.queue_block_peer_repair(pg, found).await;
@@ -154,7 +154,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Queues a block's records to be appended again, for those of `holders` whose segments still need them.
+    /// Queues a log block's records to be appended again, for those nodes in `holders` whose segments still need the
+    /// records.
     pub(super) fn reappend_block_records(&self, holders: CopySet, batches: Vec<BlockBatch>, payload: &[u8]) {
         for BlockBatch { positions, records, .. } in batches {
             let Ok(batch) = RecordBatch::parse(SharedBytes::from(payload[records].to_vec())) else {
@@ -348,8 +349,8 @@ impl<S: Storage> Shard<S> {
         self.nodes_sharing_store(slot).map(|(slot, _)| self.applied_lsn(slot, pg)).fold(Lsn::ZERO, Lsn::max)
     }
 
-    /// Marks a segment whose log was damaged as clean again, once it has every record that its peers have, and the
-    /// truncation history of the current epoch.
+    /// Marks a segment whose log was damaged as undamaged again, once it has the truncation history of the current
+    /// epoch and every record that its peers have.
     fn mark_repaired_segments_clean(&self) {
         if self.repairs.are_all_segments_clean.replace(true) {
             return;

@@ -13,7 +13,7 @@ use super::Shard;
 use super::create::IDENTITY_FILE_NAME;
 use crate::error::ShardError;
 
-/// The peers that have reported being undamaged since the last gossip round.
+/// The peer segments that have reported being undamaged since the last gossip round.
 pub(super) type HealthyPeers = BTreeSet<SegmentId>;
 
 impl<S: Storage> Shard<S> {
@@ -52,8 +52,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Replaces this shard with an empty one. A crash leaves either this shard with its unusable page store, or no
-    /// shard.
+    /// Replaces this shard with an empty one. A crash in the middle leaves either the old shard with its unusable page
+    /// store, or no shard.
     pub(super) async fn reset(self) -> Result<Self, ShardError> {
         let Self { storage, identity, options, handle, outbound, log, nodes, .. } = self;
         drop((log, nodes));

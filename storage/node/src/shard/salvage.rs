@@ -61,7 +61,8 @@ struct SalvageSegment<S: Storage> {
     shard: Rc<Shard<S>>,
     slot: usize,
     has_pages: bool,
-    /// The segment's applied LSN. Its log has the records above this, up to `scl`.
+    /// The LSN up to which the segment's records are applied to its page images. Its log has the later records, up to
+    /// `scl`.
     applied_lsn: Lsn,
     scl: Lsn,
     persisted_positions: LogPositions,
@@ -93,7 +94,8 @@ impl<S: Storage> SalvageGroup<S> {
         self.continuing_segments(base).last().filter(|_| base.has_pages).map(|last| last.scl)
     }
 
-    /// Returns the highest LSN that the group's pages can be brought to, or `None` if no segment has pages.
+    /// Returns the highest LSN that the protection group's pages can be brought to, or `None` if none of its segments
+    /// has pages.
     fn reachable_lsn(&self) -> Option<Lsn> {
         self.0.iter().filter_map(|base| self.reachable_lsn_from_base(base)).max()
     }
@@ -105,7 +107,8 @@ impl<S: Storage> SalvageGroup<S> {
         self.0.iter().rev().filter(move |base| reach.is_some() && self.reachable_lsn_from_base(base) == reach)
     }
 
-    /// Whether every member of the group is present and intact, and none has evidence of a record above `reach`.
+    /// Whether every member segment of the protection group is present and intact, and none has evidence of a record
+    /// above the LSN `reach`.
     fn is_known_to_end_at(&self, reach: Lsn) -> bool {
         let vouches =
             |s: &SalvageSegment<S>| s.is_intact && s.scl.max(s.persisted_positions.pg_tail) <= reach;
@@ -136,11 +139,11 @@ pub struct Salvage<S: Storage> {
     history: Arc<TruncationHistory>,
     /// The division of the volume's pages into protection groups.
     pub geometry: VolumeGeometry,
-    /// The LSN as of which pages are returned, for the protection groups that are complete up to it.
+    /// The LSN as of which pages are salvaged, for those protection groups that have all records up to this LSN.
     pub target_lsn: Lsn,
     /// The highest VDL that any segment has persisted.
     pub known_durable_lsn: Lsn,
-    /// The LSN up to which every protection group that has pages is complete.
+    /// The LSN up to which no record is missing in any protection group that has pages.
     complete_lsn: Lsn,
 }
 
@@ -148,7 +151,7 @@ impl<S: Storage> Salvage<S> {
     /// Determines what can be salvaged from these shards.
     ///
     /// # Errors
-    /// When they hold no volume, or several.
+    /// When the shards hold no volume, or more than one.
     pub async fn from_shards(shards: &[SalvagedShard<S>]) -> Result<Self, SalvageError> {
         let mut controls = Vec::new();
         for node in shards.iter().flat_map(|shard| &shard.0.nodes) {
@@ -208,8 +211,8 @@ impl<S: Storage> Salvage<S> {
         )
     }
 
-    /// Returns a page as of `target_lsn`, or a later version if every image is already past it. Returns `None` if no
-    /// copy is readable.
+    /// Returns a page as of `target_lsn`, or a later version if every stored image of the page is already newer than
+    /// that. Returns `None` if no copy is readable.
     pub async fn read_page(&self, id: PageId) -> Option<Page> {
         let pg = self.geometry.pg_of(id);
         let (group, mut newer) = (self.groups.get(&pg)?, None);

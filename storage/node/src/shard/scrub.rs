@@ -1,7 +1,7 @@
 //! The scrub periodically reads every page image, so that corruption is found while other copies are still intact.
 //!
-//! Each periodic tick allows a proportional part of a full pass. The log needs no scrubbing, because it is read when it
-//! is coalesced.
+//! A pass over all images is spread evenly over the periodic ticks. The log needs no scrubbing, because it is read when
+//! it is coalesced.
 
 use std::rc::Rc;
 
@@ -14,13 +14,15 @@ use crate::error::ShardError;
 use crate::pages::error::StoreError;
 use crate::signal::yield_now;
 
-/// The maximum number of images of a store that are read before the other background work runs.
+/// The maximum number of a page store's images that the scrub reads in one step, before other background work gets to
+/// run.
 const MAX_PAGES_PER_STEP: u64 = 1024;
 
-/// The progress of the current scrub pass. All stores of a shard hold the same pages.
+/// The progress of the current scrub pass. One position serves all page stores of a shard, because they hold the same
+/// pages.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ScrubProgress {
-    /// The next page to read, or `None` before the first step.
+    /// The next page for the scrub to read, or `None` before the first step of a pass.
     next_page: Option<u64>,
     /// The periodic tick at which the last step ran.
     last_tick: u64,

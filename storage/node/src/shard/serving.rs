@@ -13,7 +13,7 @@ use crate::page_work::PageJobPool;
 use crate::pages::blob::Encoding;
 
 impl<S: Storage> Shard<S> {
-    /// Returns a page in the format that [`redoubt_protocol::decode_served_page`] decodes.
+    /// Returns a page for a read response, in the format that [`redoubt_protocol::decode_served_page`] decodes.
     pub(super) async fn page_to_serve(
         &self,
         work: &PageJobPool,

@@ -65,7 +65,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Encodes each node's state relative to the checkpoint. Also returns the number of segments that differ from it.
+    /// Encodes each node's state as its difference from the checkpoint. Also returns the number of segments whose state
+    /// differs from the checkpoint.
     fn encode_changed_states(&self) -> (Vec<Vec<Vec<u8>>>, usize) {
         let (checkpoint, mut changed) = (self.checkpoint.borrow(), 0);
         let state = |(slot, node): (usize, &Node<S>)| {

@@ -1,7 +1,7 @@
-//! Trims tail segments, which drop old records without coalescing them into images. The segment's state machine decides
-//! which records (`storage/protocol`, `segment/tail.rs`).
+//! Trims tail (log-only) segments, which drop old records without coalescing them into images. The segment's state
+//! machine decides which records to drop (`storage/protocol`, `segment/tail.rs`).
 //!
-//! Only a node that is alone in its shard does this. Nodes that share a shard write their images together.
+//! Only a node that is alone in its shard does this, because nodes that share a shard write their images together.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use crate::pages::staging::StagedUpdates;
 use crate::pages::store::trimmed_lsn_key;
 
 impl<S: Storage> Shard<S> {
-    /// Runs `act` on the segment of a protection group, if the shard has only one node.
+    /// If the shard has only one storage node, runs `act` on that node's segment of a protection group.
     pub(super) fn with_single_node_segment<T>(
         &self,
         pg: PgId,
@@ -56,8 +56,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Drops the old records of tail (log-only) segments by durably advancing their applied LSNs. Their chunks are then
-    /// recycled like coalesced ones.
+    /// Drops the old records of tail (log-only) segments by durably advancing their applied LSNs. The log chunks with
+    /// those records are then recycled as if they had been coalesced.
     pub(super) async fn trim_tail_segments(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         if !self.coalescing.take_trim_request() {

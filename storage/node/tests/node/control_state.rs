@@ -15,7 +15,8 @@ use redoubt_protocol::{
 use crate::nodes::CollectingOutbound;
 use crate::poll::{expect_ready, poll_once};
 
-/// Starts the node, sends it each batch of messages for one write, and kills it. Returns its responses.
+/// Starts the node, sends it the batches of messages so that each batch results in one log write, and kills it. Returns
+/// the node's responses.
 fn run_and_kill(storage: &CrashSimStorage, batches: Vec<Vec<Message>>) -> Vec<Message> {
     let (handle, said, chunk_bytes) = (ShardHandle::new(), CollectingOutbound::default(), 1 << 20);
     let (files, outbound) = (Rc::new(storage.clone()), Box::new(said.clone()));

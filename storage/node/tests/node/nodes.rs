@@ -448,7 +448,8 @@ fn a_reader_of_an_older_release_gets_whole_pages() {
     }
 }
 
-/// Returns a harness in which node 0 has received the first message of a transfer whose donor has stopped responding.
+/// Returns a harness in which node 0 has received the first message of a page transfer whose sender has stopped
+/// responding.
 fn harness_with_stalled_transfer() -> ShardHarness {
     let mut nodes = ShardHarness::new(8);
     nodes.seal(3, &all_nodes());

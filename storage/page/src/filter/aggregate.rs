@@ -28,10 +28,11 @@ pub enum FieldRole {
     AnyValue,
     /// A grouping key: rows are only grouped if their values are equal.
     GroupKey,
-    /// The field is summed as a little-endian signed integer. Any other value is treated as a grouping key.
+    /// The field is summed as a little-endian signed integer. A value that is not such an integer is treated as a
+    /// grouping key.
     IntegerTotal,
-    /// The field is summed as a decimal number, separately for each scale. Any other value is treated as a grouping
-    /// key.
+    /// The field is summed as a decimal number, separately for each scale. A value that is not such a number is treated
+    /// as a grouping key.
     DecimalTotal,
 }
 
@@ -103,7 +104,8 @@ impl FieldTotal {
 }
 
 impl<'a> Group<&'a [u8]> {
-    /// Whether the items of a page built by [`RowFilter::build_page`] are groups rather than rows.
+    /// Whether the items of a page built by [`RowFilter::build_page`] are aggregated groups of rows rather than single
+    /// rows.
     pub fn is_aggregated_page(page: &Page) -> bool {
         page.special() == AGGREGATED_MARKER
     }

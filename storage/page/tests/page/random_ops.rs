@@ -32,7 +32,7 @@ impl OpGenerator {
         }
     }
 
-    /// Encodes one operation that is valid for `page`, except in about one case in twenty.
+    /// Encodes one random operation. It is valid for `page`, except in about one case in twenty.
     pub fn push_op(&mut self, page: &Page, ops: &mut OpsBuf) {
         let random = &mut self.random;
         let slot_count = usize::from(page.slot_count());

@@ -1,5 +1,5 @@
-//! The donor's side of page transfers. It sends one message at a time to each receiver, and pins the page version while
-//! the receiver keeps requesting.
+//! The side of a page transfer that sends the pages (the donor). It sends one message at a time to each receiver, and
+//! keeps the pages' versions at the transfer's read point available while the receiver keeps requesting.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -39,11 +39,11 @@ pub(super) struct Donor {
 enum DonorState {
     /// The donor is waiting for the receiver's next request.
     Waiting,
-    /// The donor is reading the requested pages as of `at`. Further requests are dropped, because this response serves
-    /// them too.
+    /// The donor is reading the requested pages as of `at`. Further requests are dropped, because the response being
+    /// prepared answers them too.
     Reading { at: Lsn, to: SenderId, first_page: PageId },
-    /// The donor has sent a message, and is prefetching the pages for the next one as of `at`. The newest request is
-    /// served afterwards.
+    /// The donor has sent a message, and is prefetching the pages for the next message as of `at`. The newest request
+    /// that arrives meanwhile is served once the prefetch is done.
     ReadingAhead { at: Lsn, queued: Option<(SenderId, Images)> },
 }
 
@@ -58,8 +58,8 @@ struct OutgoingTransfer {
     first_page: PageId,
     /// The destination and the first page of the last message sent.
     last_sent: Option<(SenderId, PageId)>,
-    /// The backoff for resending the last message, which may still be in flight. It counts the receiver's repeated
-    /// requests (README, rule 30).
+    /// The backoff for resending the last message, which may still be in flight. It advances with each repeated request
+    /// from the receiver (README, rule 30).
     resend_backoff: Backoff,
 }
 
@@ -159,8 +159,8 @@ impl OutgoingTransfer {
         }
     }
 
-    /// The oldest LSN whose page versions this transfer needs. Pages that are still being read may be as of an earlier
-    /// LSN than the newest request.
+    /// The oldest LSN whose page versions this transfer needs. It can be below the newest request's read point while
+    /// pages are still being read for an earlier request.
     fn pinned_lsn(&self) -> Lsn {
         match self.state {
             DonorState::Waiting => self.read_point,

@@ -1,7 +1,8 @@
 //! Gossip: requesting missing records from peers in other shards (SIGMOD 2017, figure 4, step 4).
 //!
-//! A segment with a known gap sends a request in every round. A segment whose SCL does not advance probes occasionally,
-//! because a node that was down has no record of what it missed. Idle groups probe a few at a time.
+//! A segment with a known gap sends a request in every round. A segment whose SCL does not advance occasionally probes
+//! a peer for newer records, because a node that was down cannot know what it missed. Idle groups take turns to probe,
+//! a few at a time.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,7 +19,8 @@ use crate::segment::SegmentCore;
 const PROBE_INTERVAL_MS: u64 = 1_600;
 /// A group is idle when it has had no activity for this long.
 const IDLE_AFTER_MS: u64 = 3 * PROBE_INTERVAL_MS;
-/// The maximum interval between requests that are not expected to return records.
+/// The maximum interval between gossip probes: requests that check a peer for missed records but are not expected to
+/// return any.
 const MAX_PROBE_BACKOFF_MS: u64 = 1_000;
 /// The number of idle groups that check their peers for missed records at a time.
 const GROUPS_PER_PROBE: usize = 16;
@@ -30,7 +32,8 @@ pub(super) struct Gossip {
     round_count: u64,
     /// The active groups, each with the time at which it becomes idle.
     active_until_ms: BTreeMap<PgId, u64>,
-    /// The first idle group to check its peers for missed records in the next probe.
+    /// The idle group with which the next round of probes starts. A probe checks a segment's peers for records that it
+    /// has missed.
     next_probed_group: PgId,
     /// Each segment's SCL at the time of its last scheduled probe. A probe asks a peer whether it has records that the
     /// segment missed.
@@ -44,7 +47,7 @@ struct RecordRequest {
     scl: Lsn,
     /// The retry timer, which counts in units of `CATCH_UP_TICK_MS`.
     backoff: Backoff,
-    /// When the segment last had a reason to send a request.
+    /// When the segment last had a reason to request records from its peers.
     last_needed_ms: u64,
     /// The round-robin index that selects the peer. It increases with each retry.
     peer_index: u64,
@@ -102,8 +105,8 @@ impl Gossip {
         self.active_until_ms.retain(|_, until_ms| *until_ms > now_ms);
     }
 
-    /// Called when records have arrived. Segments that still lag send their next request without waiting for the next
-    /// round.
+    /// Handles the arrival of records from a peer. Segments that still lag send their next request without waiting for
+    /// the next gossip round.
     pub(super) fn continue_after_response(
         &mut self,
         local: &dyn LocalSegments,
@@ -119,7 +122,8 @@ impl Gossip {
         });
     }
 
-    /// Visits the segments of the active groups. A group stays active while one of its segments needs its peers.
+    /// Visits the segments of the active groups. A group stays active while one of its segments needs records, pages or
+    /// status from its peers.
     fn visit_active_segments(
         &mut self,
         now_ms: u64,
@@ -222,8 +226,8 @@ fn send_tail_requests(
     }
 }
 
-/// Whether a segment may request missing records from its peers. It must first wait for the records being flushed,
-/// which may close the gap.
+/// Whether a segment may request missing records from its peers. It may not while it is flushing records, because those
+/// may close the gap.
 fn may_request_records(core: &SegmentCore) -> bool {
     core.unflushed_write_count() == 0 && !core.is_retired()
 }

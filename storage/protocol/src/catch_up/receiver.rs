@@ -1,7 +1,7 @@
 //! The receiver's side of a page transfer.
 //!
-//! Each segment has its own [`TransferReceiver`], because its handling of appends and histories must see the transfer's
-//! state immediately. The segment validates the messages, and `CatchUp` owns the timer.
+//! Each segment has its own [`TransferReceiver`], because the segment must see the transfer's current state whenever it
+//! handles an append or a truncation history. The segment validates the messages, and `CatchUp` owns the timer.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -48,12 +48,13 @@ pub(crate) enum PagesAction {
     Acknowledge,
     /// Record that this tail segment cannot continue, because its peers no longer have the records that it lacks.
     MarkTailStuck,
-    /// Accept the offered page transfer, but request its first message again, with all pages that changed after this
-    /// segment's coalesced LSN.
+    /// Accept the offered page transfer, but request its first message again. The new request asks for all pages that
+    /// changed after this segment's coalesced LSN (the LSN that its page images include).
     Request(ImageRequest),
-    /// Send the page requests that are due, because the message may have changed the set of donor segments.
+    /// Send the page requests that are due, because the received message may have changed the set of donors (segments
+    /// that supply pages).
     RequestNext,
-    /// Stage the pages in this range, and commit if they are the last.
+    /// Write the pages in this range to the staging area, and commit the transfer if they are its last pages.
     Stage {
         pages: Range<u64>,
         is_last: bool,
@@ -101,8 +102,8 @@ struct IncomingTransfer {
     sender: SenderId,
     /// The number of messages that have arrived but are not staged yet.
     unstaged_messages: u32,
-    /// The number of page numbers that the accepted messages cover. It is counted independently of the donors' ranges,
-    /// as a cross-check.
+    /// The number of page numbers that the accepted messages cover. It is counted separately from the page ranges
+    /// assigned to the donor segments, as a cross-check.
     covered_pages: u64,
 }
 
@@ -178,11 +179,11 @@ impl TransferReceiver {
         open.map_or(PagesAction::Ignore, |transfer| transfer.accept(own, from, message))
     }
 
-    /// Handles an offer (the first message of a page transfer) that arrives while a transfer with several donors is in
-    /// progress. Returns whether that transfer continues.
+    /// Handles an offer (the first message of a page transfer) that arrives while a transfer from several donors (peers
+    /// that supply pages) is in progress. Returns whether that transfer continues.
     ///
-    /// An offer from a new peer shows that the peer has all records up to the target, so it can become a donor. An
-    /// offer from a current donor means that it can no longer serve the target.
+    /// An offer from a new peer shows that the peer has all records up to the transfer's target LSN, so it can become a
+    /// donor. An offer from a current donor means that this donor can no longer serve pages as of that LSN.
     fn handle_additional_offer(&mut self, from: SenderId, offer: &Images) -> bool {
         let retry_limit = self.retry_limit;
         let is_shared = |t: &&mut IncomingTransfer| {
@@ -271,7 +272,8 @@ impl TransferReceiver {
         self.transfer.take_if(|transfer| transfer.donors.donors().is_empty());
     }
 
-    /// Handles the loss of the connection to a donor. The other donors take over its range, or the transfer ends.
+    /// Handles the loss of the connection to a donor (a segment that supplies pages). The other donors take over its
+    /// page range, or else the transfer ends.
     pub(crate) fn on_donor_disconnected(&mut self, source: SegmentId) {
         if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.expects_more_pages()) {
             transfer.donors.remove(source);
@@ -279,8 +281,8 @@ impl TransferReceiver {
         self.transfer.take_if(|transfer| transfer.donors.donors().is_empty());
     }
 
-    /// Records that the pages of the oldest message have been written to the staging area. Returns whether the transfer
-    /// was waiting for that.
+    /// Notes that the pages of the oldest received message have been written to the staging area. Returns whether the
+    /// transfer was waiting for that.
     pub(crate) fn on_staged(&mut self) -> bool {
         let Some(transfer) = self.transfer.as_mut().filter(|t| t.unstaged_messages > 0) else { return false };
         transfer.unstaged_messages -= 1;
@@ -318,7 +320,8 @@ impl TransferReceiver {
         }
     }
 
-    /// Ends a transfer whose commit is durable. Returns its target and the sender to acknowledge.
+    /// Ends a page transfer whose commit is durable. Returns the log position that it reached, and the sender to which
+    /// the acknowledgement must go.
     pub(crate) fn take_committed_transfer(&mut self) -> Option<(TransferTarget, SenderId)> {
         let done = self.transfer.take_if(|transfer| transfer.state == ReceiverState::Committed)?;
         self.retry_limit = RetryLimit::default();
@@ -329,8 +332,8 @@ impl TransferReceiver {
         self.transfer = None;
     }
 
-    /// Handles a tail segment's dropping of its records up to `upto`. If the pages being transferred are no newer than
-    /// that, the transfer ends.
+    /// Notes that this tail segment has dropped its records up to `upto`. If the pages being transferred are no newer
+    /// than that LSN, the transfer ends.
     pub(crate) fn on_trimmed(&mut self, upto: Lsn) {
         self.transfer.take_if(|transfer| transfer.expects_more_pages() && transfer.target.pg_tail <= upto);
     }
@@ -427,7 +430,7 @@ mod tests {
     use super::*;
     use crate::stored_page::PageImages;
 
-    /// Commits a transfer to a segment of 100 pages whose images end at LSN 5.
+    /// Commits a page transfer to a segment of 100 pages whose page images include the records up to LSN 5.
     fn commit_transfer(above: u64, next_page: Option<u64>) {
         let own = ReceivingSegment {
             address: Address { pg: PgId::new(0), segment: SegmentId::new(1) },

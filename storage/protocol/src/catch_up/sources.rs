@@ -13,8 +13,8 @@ const MAX_SOLE_DONOR_TIMEOUTS: u32 = 4;
 /// requests.
 const MAX_MULTI_DONOR_TIMEOUTS: u32 = 1;
 const MAX_LIMIT_DOUBLINGS: u32 = 16;
-/// The minimum number of pages in each half when a donor's page range is split. For a small segment it is a sixteenth
-/// of the segment instead.
+/// The minimum number of pages in each half when a donor's page range is split. For a small segment, the minimum is a
+/// sixteenth of the segment instead.
 const MIN_RANGE_PAGES: u64 = 256;
 
 /// The number of page requests to a donor segment that may time out before the donor is given up. The limit persists
@@ -86,7 +86,8 @@ impl DonorRanges {
         self.unassigned_ranges.extend(removed.map(|source| source.pages).filter(|pages| !pages.is_empty()));
     }
 
-    /// Records that a donor has sent these pages. Returns the part of them that was expected from it.
+    /// Notes that a donor has sent the page range `sent`. Returns the part of that range that was expected from this
+    /// donor.
     pub(super) fn on_pages(
         &mut self,
         segment: SegmentId,
@@ -124,7 +125,8 @@ impl DonorRanges {
         due
     }
 
-    /// Makes every request due again, and abandons a donor that remains unresponsive.
+    /// Handles a timeout: marks every page request to be resent, and abandons a donor (a segment that supplies pages)
+    /// that remains unresponsive.
     pub(super) fn on_timeout(&mut self, retry_limit: &mut RetryLimit) {
         for source in &mut self.donors {
             source.timeout_count += u32::from(core::mem::take(&mut source.is_requested));

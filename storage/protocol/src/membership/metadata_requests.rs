@@ -1,9 +1,9 @@
 //! The metadata store requests of a membership change. Any request may fail and still take effect, even much later.
 //!
-//! A membership is published in four steps (README, rule 22): read the group's revision, check the volume epoch,
-//! compare-and-set, and check the epoch again. The first check prevents a deposed writer from overwriting its
-//! successor's membership. The second proves that every later recovery will read this membership, because a recovery
-//! acquires its epoch first.
+//! A membership is published (written to the store) in four steps (README, rule 22): read the group's revision, check
+//! the volume epoch, compare-and-set, and check the epoch again. The first check prevents a deposed writer from
+//! overwriting its successor's membership. The second proves that every later recovery will read this membership,
+//! because a recovery acquires its epoch before it reads any membership.
 
 use super::*;
 use crate::ids::Zone;
@@ -18,8 +18,8 @@ pub enum LayoutRequest {
     AllocateSegmentIds {
         /// The number of IDs to allocate.
         count: u64,
-        /// The lowest acceptable segment ID. A metadata store that was rolled back would otherwise hand out some IDs
-        /// again.
+        /// The lowest acceptable segment ID. Without this minimum, a metadata store that was rolled back would allocate
+        /// some IDs twice.
         min_id: u64,
     },
     /// Read a group's membership. The response is `Group`.
@@ -230,9 +230,9 @@ impl MembershipCore {
         }
     }
 
-    /// Checks one group's membership in the metadata store, in round-robin order, and rewrites it if it is wrong.
-    /// Readers rely on the stored value. It can only be wrong if a deposed writer's request took effect late or the
-    /// store was rolled back.
+    /// Checks one group's membership in the metadata store, in round-robin order, and rewrites it if it is wrong. This
+    /// matters because readers rely on the stored value. That value can only be wrong if a deposed writer's request
+    /// took effect late or the store was rolled back.
     pub(super) fn check_stored_memberships(&mut self, writer: &WriterCore) {
         let (last, at_ms) = self.last_store_check;
         let is_due = self.now_ms >= at_ms + self.timeout_ms / STORE_CHECKS_PER_TIMEOUT;

@@ -103,9 +103,9 @@ impl MembershipCore {
         })
     }
 
-    /// Moves a segment between two active nodes of a zone whose segment counts differ by more than one. It moves the
-    /// kind of segment (full or tail) in which they differ most. Only fully healthy groups take part, because a change
-    /// makes the write quorum harder to meet.
+    /// Moves a segment between two active nodes of a zone whose segment counts differ by more than one. It picks the
+    /// kind of segment (full or tail) whose counts differ most between the two. Only fully healthy groups take part,
+    /// because a membership change makes the write quorum harder to meet.
     pub(super) fn rebalance(
         &mut self,
         writer: &mut WriterCore,

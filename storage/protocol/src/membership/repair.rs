@@ -1,9 +1,10 @@
-//! Restores a write quorum from a read quorum (SIGMOD 2017, section 2.1; rules 20 and 21).
+//! Restores a write quorum from a read quorum (SIGMOD 2017, section 2.1; README, rules 20 and 21).
 //!
-//! New segments replace the abandoned ones in one step. They vote only once they have everything that was durable, so a
-//! read quorum of the new membership either includes such a segment or is a read quorum of the old one. They are
-//! created without a history, and so accept no records until the survivors store the new membership. From then on the
-//! old membership has no write quorum, even if its segments return.
+//! New segments replace the abandoned ones in one step. A new segment counts in read quorums only once it has all
+//! records that were durable. So a read quorum of the new membership either includes such a segment or is a read quorum
+//! of the old membership. New segments are created without a truncation history, and so accept no records until the
+//! surviving segments store the new membership. From then on the old membership has no write quorum, even if its
+//! abandoned segments return.
 
 use super::*;
 use crate::geometry::QuorumPair;
@@ -22,13 +23,13 @@ pub(super) struct Repair {
     pub(super) is_published: bool,
 }
 
-/// The remaining segments of a group that needs repair.
+/// The state of the remaining segments in a protection group that needs repair.
 struct GroupHealth {
     /// The segments that accept records.
     available_segments: Vec<SegmentId>,
     /// The available segments that count in a read quorum.
     voting_segments: Vec<SegmentId>,
-    /// The unavailable segments that are no longer waited for.
+    /// The unavailable segments that the repair no longer waits for.
     abandoned_segments: Vec<SegmentId>,
     join_lsn: Lsn,
 }
@@ -40,8 +41,8 @@ enum RepairProgress {
 }
 
 impl MembershipCore {
-    /// Helps a recovery that cannot seal a write quorum: adopts any newer memberships that segments report, and repairs
-    /// groups.
+    /// Helps a recovery that cannot seal (fence older writers on) a write quorum of segments: adopts any newer
+    /// memberships that segments report, and repairs groups.
     pub fn tick_recovery(&mut self, opening: &mut RecoveryCore) {
         if self.is_deposed || opening.is_sealed() || opening.has_failed() {
             return;

@@ -1,4 +1,5 @@
-//! A segment's part in page transfers: which requests and pages it accepts, and how a commit advances its positions.
+//! A segment's part in page transfers: which requests and pages it accepts, and how committing the received pages
+//! advances its LSNs.
 //!
 //! The states and timers of a transfer are in `catch_up/`. `storage/protocol/CATCH_UP.md` describes the protocol.
 
@@ -67,8 +68,8 @@ impl SegmentCore {
         self.queue_output(SegmentOutput::ServeImages { to, response });
     }
 
-    /// Continues a transfer from the peer's position, or restarts it if page versions as old as the requested LSN may
-    /// be gone.
+    /// Handles a peer's request for pages. The page transfer continues from the peer's position, or restarts if page
+    /// versions as old as the requested LSN may be gone.
     pub(super) fn on_image_request(&mut self, from: SenderId, ask: &ImageRequest) {
         if let Err(reason) = self.check_gap_fill_epochs(ask.epochs, ask.source) {
             return self.reject(from, RequestId::new(0), reason);
@@ -177,7 +178,7 @@ impl SegmentCore {
         self.transfer_receiver.progress()
     }
 
-    /// Whether the message and its images are valid, as a correct peer would send them.
+    /// Whether the message and its page images are valid, meaning that a correct peer could have sent them.
     fn are_images_valid(&self, message: &Images, images: &[StoredPage]) -> bool {
         let pages = self.durable_control.pages();
         let end = message.next_page.map_or(pages.end, PageId::get);
@@ -201,8 +202,8 @@ impl SegmentCore {
         })
     }
 
-    /// Whether a batch lies above a gap that a page transfer is closing. Such a batch need not be stored, because it
-    /// can be fetched from peers after the transfer.
+    /// Whether a batch lies above a gap in the segment's records that a page transfer is closing. Such a batch need not
+    /// be stored, because it can be fetched from peers after the transfer.
     #[inline]
     pub(super) fn is_above_transfer_gap(&self, batch: &RecordBatch) -> bool {
         let held = || if self.is_tail() { self.links.highest_lsn() } else { self.links.scl() };
@@ -252,7 +253,7 @@ impl SegmentCore {
         self.transfer_receiver.take_requests(&own).into_iter().map(routed).collect()
     }
 
-    /// Reports that there is no connection to a segment that supplies pages.
+    /// Reports that there is no connection to a segment that supplies pages for the incoming transfer.
     pub(crate) fn on_donor_disconnected(&mut self, source: SegmentId) {
         self.transfer_receiver.on_donor_disconnected(source);
     }
@@ -268,8 +269,8 @@ impl SegmentCore {
         self.apply_committed_images();
     }
 
-    /// Advances the segment's LSNs after received pages were committed. It waits while a truncation history is being
-    /// flushed, because that history was validated against the old LSNs.
+    /// Advances the segment's LSNs after received pages were committed. This is postponed while a truncation history is
+    /// being flushed, because that history was validated against the old LSNs.
     pub(super) fn apply_committed_images(&mut self) {
         let is_settled =
             self.newest_control.history == self.durable_control.history && self.health == Health::Running;

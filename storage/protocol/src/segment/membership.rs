@@ -4,21 +4,21 @@ use super::*;
 
 impl WriteMembership {
     /// Whether this message is a peer's notice, in response to gossip, that the segment was removed from its group.
-    /// That is the only case in which a peer may send a membership, and it gets no response.
+    /// That is the only case in which a peer may send a membership. The notice gets no response.
     pub fn is_retirement_notice(&self) -> bool {
         self.request == RequestId::new(0) && self.membership.member(self.to.segment).is_none()
     }
 }
 
 impl SegmentCore {
-    /// Whether the segment has been removed from its group. It then never serves anything again, and its node need not
-    /// keep its records. It still reports the membership that removed it (README, rule 24).
+    /// Whether the segment has been removed from its group. A removed segment never serves requests again, and its node
+    /// need not keep its records. It still reports the membership that removed it (README, rule 24).
     pub fn is_retired(&self) -> bool {
         self.durable_control.join_lsn().is_none()
     }
 
-    /// Builds a request with which the segment checks whether a peer still considers it a member of the group. It is
-    /// sent instead of `gap_request` while the segment waits for a recovery.
+    /// Builds a request with which the segment checks whether a peer still considers it a member of the group. The
+    /// request is sent instead of `gap_request` while the segment waits for a recovery to finish.
     pub fn membership_probe(&self, peer: Address) -> Option<GapRequest> {
         let (from, epochs) = (self.durable_control.address.segment, self.durable_control.epochs());
         let is_waiting = self.durable_control.history.epoch() < epochs.volume && !self.is_retired();

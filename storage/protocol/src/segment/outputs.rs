@@ -20,7 +20,7 @@ pub struct LogPositions {
     pub volume_epoch: VolumeEpoch,
     /// The highest VDL received.
     pub vdl: Lsn,
-    /// The last record of the protection group at or below `vdl`.
+    /// The LSN of the protection group's last record at or below `vdl`.
     pub pg_tail: Lsn,
     /// The lowest read point that must still be served.
     pub read_floor: Lsn,
@@ -34,7 +34,7 @@ pub struct RestorePoint {
     pub complete_lsn: Lsn,
     /// The highest VDL persisted.
     pub persisted_vdl: Lsn,
-    /// The last record of the protection group at or below `persisted_vdl`.
+    /// The LSN of the protection group's last record at or below `persisted_vdl`.
     pub pg_tail: Lsn,
     /// The persisted read floor.
     pub read_floor: Lsn,
@@ -44,7 +44,7 @@ pub struct RestorePoint {
     pub gc_lsn: Lsn,
 }
 
-/// The requester of records, which determines the form of the response.
+/// Who requested a range of records from a segment. This determines the form of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordRequester {
     /// The requester is a recovery, which gets one `Records` message with this request ID.
@@ -113,29 +113,29 @@ pub enum SegmentOutput {
         /// The maximum size of the response. At least one record is sent regardless.
         max_bytes: u32,
     },
-    /// Build the requested pages and send them as `Images`, one message per request. The response template gives the
-    /// read point, the first page, and the LSN after which a page must have changed. The driver must immediately pass
-    /// this to `CatchUp` as `PagesRequested`, which pins the read point.
+    /// Build the requested pages and send them as `Images`, one message per request. `response` gives the read point,
+    /// the first page, and the LSN after which a page must have changed to be included. The driver must immediately
+    /// pass this output to `CatchUp` as `PagesRequested`, which pins the read point.
     ServeImages {
         /// The driver's handle for the sender of the request.
         to: SenderId,
-        /// The message to send, without its pages and `next_page`.
+        /// The `Images` message to send. The driver fills in the pages and `next_page`.
         response: Images,
     },
-    /// Write these received pages to a staging area, durably or not. They become part of the segment all at once with
-    /// `CommitImages`.
+    /// Write these received pages to a staging area, which need not be durable. They become part of the segment all at
+    /// once with `CommitImages`.
     StageImages {
         /// Whether these are the first pages of a transfer. Any previously staged pages are then dropped.
         is_first: bool,
-        /// The range of page numbers to stage. Pages beyond it are supplied by another segment.
+        /// The range of page numbers to stage. Pages outside this range are supplied by another segment.
         pages: Range<u64>,
         /// The highest LSN that any of the pages may have.
         max_lsn: Lsn,
         /// The pages, not validated yet. Report the result to `CatchUp` as `PagesStaged` or `StagingFailed`.
         images: Vec<StoredPage>,
     },
-    /// Atomically and durably make the staged pages current, together with this restore point. Report the result to
-    /// `CatchUp` as `PagesCommitted` or `StagingFailed`.
+    /// Atomically and durably replace the segment's page images with the staged pages, and store `restore_point` with
+    /// them. Report the result to `CatchUp` as `PagesCommitted` or `StagingFailed`.
     CommitImages {
         /// Identifies this commit request.
         token: ControlToken,
@@ -151,8 +151,8 @@ pub enum SegmentOutput {
     },
 }
 
-/// A [`SegmentOutput`] in less than half the size. The two outputs that occur for every copy of every batch are not
-/// boxed.
+/// A [`SegmentOutput`] in less than half the size. It leaves unboxed only the two outputs that occur for every copy of
+/// every batch: persisting the records and acknowledging them.
 #[derive(Debug)]
 pub enum CompactOutput {
     /// Write the records to the log and flush, as for [`SegmentOutput::PersistRecords`].

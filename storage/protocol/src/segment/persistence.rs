@@ -87,8 +87,9 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// Reports that every request up to and including `upto` that persists only the VDL and read floor is durable. Such
-    /// requests may overtake records, because the records may be waiting for space that only the new LSNs can free.
+    /// Reports that the requests to persist only the VDL and read floor are durable, up to and including `upto`. Such
+    /// requests may overtake those with records, because the records may be waiting for space that only the new VDL and
+    /// read floor can free.
     pub fn on_positions_persisted(&mut self, upto: PersistToken) {
         if self.health == Health::LogFailed {
             return;

@@ -130,8 +130,8 @@ impl SegmentCore {
         }
     }
 
-    /// Reports that every control state up to and including `upto` is durable. Each takes effect, and its response is
-    /// sent.
+    /// Reports that every control state (the segment's epochs, history and membership) up to and including `upto` is
+    /// durable. Each state takes effect, and the response that was waiting for it is sent.
     pub fn on_control_persisted(&mut self, upto: ControlToken) {
         if self.health == Health::LogFailed {
             return;
@@ -206,7 +206,7 @@ impl SegmentCore {
     }
 
     /// The SCL that the segment would have after applying a later truncation history, or `None` if that history
-    /// truncates records that cannot be undone here.
+    /// truncates records that this segment can no longer undo.
     pub fn scl_after_truncation(&self, history: &crate::history::TruncationHistory) -> Option<Lsn> {
         crate::recovery_decision::untruncated_scl(&self.seal_report(RequestId::new(0)), history)
     }

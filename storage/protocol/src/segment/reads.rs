@@ -17,8 +17,8 @@ impl SegmentCore {
     /// Checks that a page read can be served: the epochs and truncation history match, the read point is not below the
     /// read floor, and the segment has **its group's records up to the read point**.
     ///
-    /// Comparing SCL with the VDL instead would be wrong both ways: a segment of an idle group would never qualify, and
-    /// one that still lacks records of its group could.
+    /// Requiring SCL to reach the VDL instead would be wrong in two ways: a segment of an idle group would never
+    /// qualify, and a segment that still lacks records of its group could qualify.
     ///
     /// # Errors
     /// Returns why the requester must try another segment, or must first refresh its epochs.
@@ -48,8 +48,9 @@ impl SegmentCore {
         Ok(())
     }
 
-    /// Whether a page read can be served while a recovery is still running (README, rule 28). The page must not depend on any
-    /// record above the group's recovered last record, because the recovery may still truncate those.
+    /// Whether a page read can be served while a recovery is still running (README, rule 28). The page must not depend
+    /// on any record above the one that the recovery found to be the group's last, because the recovery may still
+    /// truncate such records.
     fn can_serve_early_read(&self, read: &ReadPage) -> bool {
         let ControlState { history, history_writer_epoch, has_joined, .. } = &self.durable_control;
         let has_base = *history_writer_epoch == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
@@ -116,9 +117,9 @@ impl SegmentCore {
         });
     }
 
-    /// The gossip request to send to a peer, if this segment may send one: for the gap above SCL if one is known, or
-    /// else for any records above SCL. `CatchUp` decides when and where to send it. Returns `None` during a page
-    /// transfer.
+    /// The gossip request to send to a peer, if this segment may send one. It asks for the records in the gap above SCL
+    /// if a gap is known, or else for any records above SCL. `CatchUp` decides when and where to send it. Returns
+    /// `None` during a page transfer.
     pub fn gap_request(&self, peer: Address) -> Option<GapRequest> {
         let epochs = self.durable_control.epochs();
         self.check_epochs(epochs).ok()?;

@@ -91,12 +91,12 @@ impl SegmentCore {
         &self.durable_control
     }
 
-    /// The last record up to which the segment has all records durably, without a gap.
+    /// The LSN up to which the segment durably has all of its group's records, without a gap.
     pub fn scl(&self) -> Lsn {
         self.links.scl()
     }
 
-    /// The highest LSN that durable page images may include. No recovery can truncate records up to it.
+    /// The highest LSN that durable page images may include. No recovery can truncate a record at or below this LSN.
     pub fn coalesce_limit(&self) -> Lsn {
         self.links.scl().min(self.persisted_positions.vdl)
     }
@@ -106,8 +106,8 @@ impl SegmentCore {
         self.persisted_positions
     }
 
-    /// The LSNs from which the segment would be restored after a restart. Records above its `complete_lsn` must still
-    /// be in the log, and are passed to `restore_batch`.
+    /// The LSNs from which the segment would be restored after a restart. Records above the returned `complete_lsn`
+    /// must still be in the log, and are passed to `restore_batch` at the restart.
     pub fn restore_point(&self) -> RestorePoint {
         RestorePoint {
             complete_lsn: self.links.chain_base(),
@@ -134,8 +134,9 @@ impl SegmentCore {
         self.links.waiting_extent_info()
     }
 
-    /// Asserts the order of the positions: `collected <= coalesced <= min(SCL, persisted VDL)`, `SCL <= highest
-    /// received`, and `read floor <= VDL`. Also asserts that the durable epochs are never ahead of the promised ones.
+    /// Asserts the order of the segment's LSNs: `GC LSN <= coalesced LSN <= min(SCL, persisted VDL)`, `SCL <= highest
+    /// received LSN`, and `read floor <= VDL`. Also asserts that the durable epochs are never ahead of the promised
+    /// ones.
     pub(super) fn check_order(&self) {
         self.links.check_order();
         let limit = self.coalesce_limit();

@@ -10,8 +10,8 @@ use redoubt_page::PageId;
 use super::*;
 use crate::ids::SegmentId;
 
-/// How long a stalled tail segment waits for the full segments to catch up. After that it fetches all pages, to
-/// temporarily act as a full segment itself.
+/// How long a stalled tail segment waits for the full segments to catch up. After that, the tail segment fetches all
+/// pages, to temporarily act as a full segment itself.
 const SUBSTITUTION_DELAY_MS: u64 = 1_800;
 /// How long a tail segment that is fetching all pages waits for a response before it tries the next peer.
 const NEXT_PEER_INTERVAL_MS: u64 = 400;
@@ -19,7 +19,8 @@ const NEXT_PEER_INTERVAL_MS: u64 = 400;
 #[derive(Debug, Default)]
 pub(super) struct TailState {
     is_log_only: bool,
-    /// For each full segment, the LSN up to which it has reported having records that no recovery can truncate.
+    /// For each full segment, the LSN up to which it has reported that it has all records and that no recovery can
+    /// truncate them.
     full_segment_lsns: BTreeMap<SegmentId, Lsn>,
     /// The LSN of a durable record that this tail segment is waiting for all full segments to reach. The LSN stays
     /// fixed until they do. If it followed the newest record, it would always be ahead of the positions that they
@@ -28,7 +29,8 @@ pub(super) struct TailState {
     /// The LSN up to which every full segment has all records, so that this tail segment may drop them.
     trimmable_lsn: Lsn,
     stall: Option<TailStall>,
-    /// The driver's handle for the newest recovery. While that recovery runs, peers send pages only through it.
+    /// The driver's handle for the connection of the newest recovery. While that recovery runs, it relays all pages
+    /// that peers send.
     recovery_connection: Option<SenderId>,
 }
 
@@ -47,7 +49,7 @@ struct TailStall {
 enum SubstitutionState {
     /// The timer has not started. It starts with the next gossip round.
     TimerNotStarted,
-    /// The tail segment is waiting for the full segments to catch up.
+    /// The tail segment (one that stores only records) is waiting for the full segments to catch up.
     Waiting { until_ms: u64 },
     /// The tail segment is requesting all pages from its peers, round-robin.
     Requesting { next_ms: u64, peer_index: usize },
@@ -88,8 +90,9 @@ impl SegmentCore {
         self.tail_state.is_log_only = is_log_only && !self.bugs.has(InjectedBug::ImagesUsedAfterTrimming);
     }
 
-    /// The LSN up to which this tail segment may drop its records, or `None` if that is not above the coalesced LSN.
-    /// The segment need not have a record with that LSN. Call `on_coalesced` once the records are durably dropped.
+    /// The LSN up to which this tail segment may drop its records, or `None` if that LSN is not above the coalesced
+    /// LSN. It need not be the LSN of one of this segment's records. Call `on_coalesced` once the records are durably
+    /// dropped.
     pub fn trimmable_lsn(&self) -> Option<Lsn> {
         Some(self.tail_state.trimmable_lsn).filter(|upto| *upto > self.coalesced_lsn)
     }
@@ -136,15 +139,17 @@ impl SegmentCore {
         }
     }
 
-    /// Whether this is a tail segment that needs to query the full segments.
+    /// Whether this is a tail segment that needs to query the full segments' progress, because it is stalled or has
+    /// records that it may not drop yet.
     pub fn must_query_full_segments(&self) -> bool {
         self.is_tail()
             && (self.is_tail_stalled()
                 || self.tail_state.trimmable_lsn.max(self.coalesced_lsn) < self.received_positions.pg_tail)
     }
 
-    /// Returns the requests that a tail segment sends in each gossip round. A request that comes with a connection
-    /// handle is relayed by a recovery. The others go directly to the segment that they address.
+    /// Returns the requests that a tail segment sends in each gossip round. A request that is paired with a connection
+    /// handle must be sent on that connection, to a recovery that relays it. The others go directly to the segment that
+    /// they address.
     pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
         self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_stalled());
         let turn = self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.advance(now_ms));

@@ -21,8 +21,7 @@ use crate::stored_page::PageImages;
 const PG: PgId = PgId::new(0);
 const LOCAL_SENDER: SenderId = SenderId::new(9);
 
-/// A mock shard with some segments of a group of six. Each is on the node with its own number, and the first is
-/// segment 1.
+/// A mock shard with some of the six segments of a group. Segment n is on node n, and the first is segment 1.
 struct Shard {
     segments: RefCell<Vec<SegmentCore>>,
     is_connected: bool,
@@ -64,7 +63,7 @@ fn embedded_shard() -> (CatchUp, Shard) {
 
 enum Step {
     Event(CatchUpEvent),
-    /// Segment 1 receives this message, and the events are reported as a node would.
+    /// Segment 1 receives this message, and `CatchUp` gets the events that a real node would report for it.
     Pages(Images),
     /// Segment 1 receives and flushes the records above the first LSN, up to the second.
     Records(u64, u64),
@@ -107,8 +106,8 @@ fn describe(action: CatchUpAction, shard: &Shard) -> String {
     }
 }
 
-/// Runs a table of test steps. Each row has the time, the step, and the expected actions followed by the LSN that is
-/// pinned afterwards.
+/// Runs a table of test steps. Each row has a time, a step, and a string that lists the expected actions and then the
+/// LSN that stays pinned after the step.
 fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &str)>) {
     for (row, (now_ms, step, expected)) in table.into_iter().enumerate() {
         let events = match step {

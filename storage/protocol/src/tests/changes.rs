@@ -12,8 +12,8 @@ use crate::message::{Address, CreateSegment, Images, Message};
 use crate::replacement::{NewSegmentParams, ReplacementCore, ReplacementState};
 
 impl World {
-    /// Partitions a recovery from some segments, which the writer that it fences can still reach. The worst case is to
-    /// cut it off from the segments that are up to date.
+    /// Cuts a recovery off from some segments, while the old writer that it is fencing can still reach them. In the
+    /// worst case, those are the segments that are up to date.
     pub(crate) fn partition_recovery(&mut self, recovery: usize) {
         let mode = self.rng.random_below(10);
         if mode < 3 {
@@ -67,7 +67,7 @@ impl World {
         })
     }
 
-    /// Cuts one direction between a writer and a node, or restores one, or restores all links.
+    /// Cuts the link between a writer and a node in one direction, restores it in one direction, or restores all links.
     pub(crate) fn change_partitions(&mut self, writer: usize, node: usize) {
         if self.rng.percent_chance(15) {
             return self.blocked_links.clear();
@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// Fails a flush, if the group can survive without that segment.
+    /// Makes a node's log flush fail, provided that the group can survive without that node's segment.
     pub(crate) fn fail_log(&mut self, node: usize) {
         let pg = self.nodes[node].address.pg;
         let members = self.memberships[pg.get() as usize].members();
@@ -207,7 +207,7 @@ impl World {
         self.restart(self.nodes.len() - 1);
     }
 
-    /// Coalesces the records that recovery can no longer need from a node's log into its images.
+    /// Applies to a node's page images those records in its log that no recovery can need any more.
     pub(crate) fn coalesce_log(&mut self, at: usize) {
         let Some(core) = &self.nodes[at].core else { return };
         let limit = core.coalesce_limit().min(self.nodes[at].pinned_lsn.unwrap_or(Lsn::MAX));
@@ -225,7 +225,7 @@ impl World {
         disk.log.retain(|(batch, _)| batch.as_ref().is_none_or(|b| b.summary().last() > limit));
     }
 
-    /// Sends a peer pages instead of records, in two messages.
+    /// Sends page images to a peer in place of the records that it lacks, in two messages.
     pub(crate) fn send_images(&mut self, at: usize, to: Participant, offer: Images) {
         self.ground_truth.check_image_offer(&self.nodes[at], &offer);
         self.nodes[at].pinned_lsn =

@@ -22,7 +22,7 @@ struct WrittenRecord {
 /// The ground truth of a test run, against which invariants are checked.
 #[derive(Debug)]
 pub(crate) struct GroundTruth {
-    /// The VDL of each recovery's first decision, which used the fewest reports.
+    /// For each recovery, the VDL of its first decision, which was based on the fewest segment reports.
     first_recovered_vdls: BTreeMap<VolumeEpoch, Lsn>,
     checks_each_node: bool,
     /// Every LSN ever allocated, and the writer that allocated it.
@@ -32,7 +32,7 @@ pub(crate) struct GroundTruth {
     cpls: BTreeSet<Lsn>,
     /// The highest LSN acknowledged by each writer.
     acknowledged_lsns: BTreeMap<VolumeEpoch, Lsn>,
-    /// The VDL and history of each epoch that opened the volume.
+    /// For each volume epoch whose recovery completed, the recovered VDL and the truncation history.
     completed_recoveries: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
     pub(crate) decision_count: usize,
     pub(crate) served_read_count: usize,

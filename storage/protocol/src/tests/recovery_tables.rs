@@ -67,7 +67,8 @@ fn expect_decision(groups: &[GroupReports]) -> RecoveryDecision {
     decide_recovery(EPOCH, ALLOCATION_LIMIT, groups).expect("enough is known")
 }
 
-/// Decides for one group. Each report is (persisted VDL, chain base, last record), and every third record ends an MTR.
+/// Makes the recovery decision for a volume with one group. Each report is (persisted VDL, last record at or below that
+/// VDL, last record), and every third record ends a mini-transaction.
 fn decide_for_one_group(reports: &[(u64, u64, u64)]) -> RecoveryDecision {
     let reports = (1..).zip(reports).map(|(segment, &(persisted, base, last))| {
         let cpls: Vec<u64> = (persisted + 1..=last).filter(|l| l % 3 == 0).collect();
@@ -132,7 +133,8 @@ fn the_volume_chain_is_walked_across_groups() {
     }
 }
 
-/// A VDL that was acknowledged to a writer stays durable, so segments may rely on it before the recovery completes.
+/// A VDL that was acknowledged to a writer stays durable, so segments may rely on that VDL before the recovery
+/// completes.
 #[test]
 fn the_persisted_vdl_is_final_before_the_copies_finish() {
     // One group has no persisted VDL, and the other has one between its records. Each case has that VDL and the
@@ -280,7 +282,8 @@ fn insufficient_reports_give_no_decision() {
     assert_eq!(two, Err(DecisionError::TooFewReports(PgId::new(1))));
 }
 
-/// Incorrect reports can exhaust the LSN space, so that a new writer could not allocate a single LSN.
+/// Incorrect segment reports can exhaust the LSN space, so that a new writer could not allocate a single LSN. The
+/// recovery must reject them.
 #[test]
 fn lsn_exhaustion_is_rejected() {
     for (persisted_vdl, decided) in [(u64::MAX - 101, true), (u64::MAX - 100, false), (u64::MAX, false)] {

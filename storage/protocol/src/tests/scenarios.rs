@@ -107,7 +107,8 @@ fn heal_and_converge(world: &mut World) {
 }
 
 /// Scenario: a record is on segments D, E and F, and in A's flush queue, when a recovery that reaches A, B and C seals
-/// A. If A's flush still counted, the old writer would have its write quorum without the recovery seeing the record.
+/// A (makes it reject older epochs). If A's flush still counted, the old writer would have its write quorum although
+/// the recovery never saw the record.
 fn flush_completes_after_seal(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);
@@ -158,8 +159,9 @@ fn promise_survives_restart(bug: InjectedBug) {
     heal_and_converge(&mut world);
 }
 
-/// Scenario: like `flush_completes_after_seal`, but segment A's log is flushed before its new epoch. A must report its
-/// state as of the time that the epoch is durable, and must not acknowledge a record that the report omits.
+/// Scenario: like `flush_completes_after_seal`, but segment A flushes its log before it flushes its new epoch. A must
+/// report its state as of the time that the epoch became durable, and must not acknowledge a record that the report
+/// omits.
 fn report_is_taken_after_promise(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A, NODE_D, NODE_E, NODE_F]);
@@ -179,8 +181,8 @@ fn report_is_taken_after_promise(bug: InjectedBug) {
     heal_and_converge(&mut world);
 }
 
-/// Scenario: a recovery that includes segment B truncates a record that only segment A had. Then B receives a copy of
-/// the record, which A had sent earlier in response to B's gossip.
+/// Scenario: a recovery that reaches segment B truncates a record that only segment A had. Then B receives a delayed
+/// copy of that record, which A had sent earlier in response to B's gossip request.
 fn late_gossip_restores_no_truncated_record(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[NODE_A]);

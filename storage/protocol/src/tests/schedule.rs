@@ -224,8 +224,8 @@ fn kill_writer_or_recovery(world: &mut World, writer: usize) {
     }
 }
 
-/// Stops all faults. A recovery must then complete, its writer's records must be acknowledged, and every segment must
-/// converge.
+/// Stops all faults. A recovery must then complete, the new writer's records must be acknowledged, and all segments
+/// must converge.
 fn heal_all_faults(world: &mut World) {
     world.blocked_links.clear();
     let late = core::mem::take(&mut world.delayed_messages);

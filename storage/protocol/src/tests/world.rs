@@ -78,7 +78,7 @@ pub(crate) struct Node {
     pub(crate) image_commits: VecDeque<(crate::ids::ControlToken, RestorePoint)>,
     /// Accepted requests for records that have not been read from the log yet.
     pub(crate) requests_to_serve: VecDeque<SegmentOutput>,
-    /// The lowest LSN as of which the node has sent pages. Its images do not advance beyond it.
+    /// The lowest LSN as of which the node has sent pages. The node's page images must not advance beyond this LSN.
     pub(crate) pinned_lsn: Option<Lsn>,
     pub(crate) has_log_failed: bool,
     /// Whether the node's flushes are slow.
@@ -435,7 +435,7 @@ impl World {
         self.with_node(at, |core| core.on_control_persisted(token));
     }
 
-    /// Reads the records for an accepted request from the log, and sends them.
+    /// Reads the records for an accepted request from the node's log, and sends them.
     pub(crate) fn serve_requests(&mut self, at: usize) {
         let Some(SegmentOutput::ServeRecords { to, requester, epochs, after_lsn, upto_lsn, .. }) =
             self.nodes[at].requests_to_serve.pop_front()
@@ -553,7 +553,7 @@ impl World {
     }
 }
 
-/// The first untruncated records of an LSN range that follow each other without a gap within one log frame.
+/// The first untruncated records in an LSN range: as many as follow each other without a gap within one log frame.
 fn first_batch_in_range(disk: &Disk, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
     let history = &disk.control.history;
     disk.log.iter().filter_map(|(batch, _)| batch.as_ref()).find_map(|batch| {

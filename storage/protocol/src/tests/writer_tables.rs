@@ -131,7 +131,8 @@ fn records_are_numbered_and_linked() {
     assert_eq!(cpls, [53, 54]);
 }
 
-/// A group without newer records does not hold back VCL. With PGCLs of 53 and 54 that cover all records, VCL is 54.
+/// A group without newer records does not hold back VCL. If two groups have PGCLs of 53 and 54, and neither has a later
+/// record, VCL is 54.
 #[test]
 fn vcl_and_vdl_follow_pgcls() {
     // Each case has the acknowledged LSNs of groups 0 and 1, then the expected VCL, VDL and group tails.

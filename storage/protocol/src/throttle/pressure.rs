@@ -6,12 +6,12 @@ use core::ops::Range;
 use super::{BULK_THRESHOLD_BYTES_PER_MS, ThrottleCause};
 
 const MAX_PERMILLE: u64 = 1000;
-/// The range of a node's log usage over which writers are increasingly slowed down. Usage is in thousandths of the log
-/// space above the coalescing threshold.
+/// The range of a node's log usage over which writers are increasingly slowed down. Usage is in thousandths: 0 at the
+/// log size that triggers coalescing into page images, and 1000 when the log is full.
 const LOG_USAGE_PERMILLE_RANGE: Range<u64> = 750..950;
 const LOG_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect("not zero");
-/// The range of a reader's lag over which writers are increasingly slowed down. It is lowered if the reader would
-/// otherwise be evicted first.
+/// The range of a reader's lag over which writers are increasingly slowed down. The range is lowered if the reader
+/// would otherwise be evicted for its lag first.
 const READER_LAG_BYTES_RANGE: Range<u64> = (4 << 20)..(36 << 20);
 const READER_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not zero");
 
@@ -69,8 +69,8 @@ impl Pressure {
         u64::from(bytes) * self.severity_permille * self.severity_permille / self.min_bytes_per_s
     }
 
-    /// The write rate above which a session counts as writing in bulk. It falls to a sixteenth as a node's log fills,
-    /// because many slower sessions can fill it too.
+    /// The write rate above which a session counts as writing in bulk. As a node's log fills, the threshold falls to a
+    /// sixteenth of its normal value, because many slower sessions can fill the log too.
     pub(super) fn bulk_threshold_bytes_per_ms(self) -> u32 {
         match self.cause {
             ThrottleCause::Coalescing => {
@@ -80,8 +80,8 @@ impl Pressure {
         }
     }
 
-    /// Whether all sessions are slowed down, and not only those that write in bulk. Only the archive does that, when it
-    /// is about to lose records.
+    /// Whether all sessions are slowed down, and not only those that write in bulk. That only happens when the archive
+    /// lags so far that it is about to lose records.
     pub(super) fn slows_all_sessions(self) -> bool {
         self.cause == ThrottleCause::Archive && self.severity_permille == MAX_PERMILLE
     }

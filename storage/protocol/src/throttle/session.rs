@@ -2,8 +2,8 @@
 
 /// The number of bytes that a session may append between two requests for admission by the write throttle.
 pub const BYTES_PER_ADMISSION: u32 = 64 << 10;
-/// The mask for times, which are stored as milliseconds in 31 bits. When they wrap, a slow session may be mistaken for
-/// a bulk writer once.
+/// The mask for times, which are stored as milliseconds in 31 bits. When the time wraps around, a slow session may be
+/// mistaken for a bulk writer once.
 const TIME_MASK: u32 = u32::MAX >> 1;
 
 /// A summary of what a session has appended since the write throttle last admitted it.
@@ -12,7 +12,7 @@ pub struct UnadmittedWrites {
     /// The number of bytes appended.
     pub bytes: u32,
     elapsed_ms: u32,
-    /// Whether the session's previous admission was within the same transaction.
+    /// Whether the throttle's previous admission of the session was within the same transaction.
     pub(super) is_in_large_transaction: bool,
 }
 
@@ -78,8 +78,9 @@ impl RecentWrites {
         Self { unadmitted_bytes: 0, last_admission_bits: ((now_us / 1000) as u32) << 1 | 1 }
     }
 
-    /// Returns the counters after a transaction ends. If enough bytes are counted to need admission, the count is
-    /// reset. Otherwise the next transaction would wait for those bytes while it holds locks.
+    /// Returns the counters after a transaction ends. If the session has appended enough bytes to need admission by the
+    /// throttle, the byte count is reset. Without the reset, the next transaction would wait on account of those bytes
+    /// while it holds locks.
     #[inline]
     #[must_use]
     pub fn after_transaction(self) -> Self {

@@ -16,8 +16,9 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 /// The commit delay that bulk writes may cause while other sessions are committing. It is the greater of a fixed time
 /// in microseconds and a multiple of the unloaded write latency.
 const CONTENDED_TARGET_DELAY: (u64, u64) = (7_000, 3);
-/// The commit delay that bulk writes may cause while no other session is committing: a fixed time in microseconds, and
-/// a multiple of the unloaded write latency. It is long, because larger writes use the disks more efficiently.
+/// The commit delay that bulk writes may cause while no other session is committing. It is the greater of a fixed time
+/// in microseconds and a multiple of the unloaded write latency. The delay is long, because larger writes use the disks
+/// more efficiently.
 const UNCONTENDED_TARGET_DELAY: (u64, u64) = (60_000, 24);
 /// How long `CONTENDED_TARGET_DELAY` applies after another session has committed during a bulk write.
 const CONTENTION_DURATION_US: u64 = 1_000_000;
@@ -88,7 +89,8 @@ impl BulkWriteWindow {
         }
     }
 
-    /// The time until which bulk writers are paused because other sessions' commits are being timed, if they are.
+    /// If bulk writers are paused so that other sessions' commits can be timed, returns the time at which the pause
+    /// ends.
     pub(super) fn sampling_until_us(&self, now_us: u64) -> Option<u64> {
         match self.phase {
             Phase::Sampling { until_us, samples } if now_us < until_us && samples < BASE_DELAY_SAMPLES => {
@@ -104,7 +106,7 @@ impl BulkWriteWindow {
         fixed_us.max(multiple * self.base_delays_us.into_iter().flatten().min().unwrap_or(0))
     }
 
-    /// Records that a session has waited for a commit while another was writing in bulk.
+    /// Records that a session has waited for a commit while another session was writing in bulk.
     pub(super) fn on_concurrent_commit(&mut self, now_us: u64) {
         self.contended_until_us = now_us + CONTENTION_DURATION_US;
     }
@@ -130,7 +132,7 @@ impl BulkWriteWindow {
         self.start_probe(DelayProbe { started_us: now_us, backlog, measures_base_delay });
     }
 
-    /// Records that the records which are not durable yet are being sent.
+    /// Notes that the driver is sending the records that are not durable yet.
     pub(super) fn on_send(&mut self, now_us: u64, backlog: Backlog) {
         if self.probes.is_empty() && self.sampling_until_us(now_us).is_some() {
             self.start_probe(DelayProbe { started_us: now_us, backlog, measures_base_delay: true });

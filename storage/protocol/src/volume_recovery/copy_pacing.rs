@@ -8,7 +8,7 @@ use crate::ids::RequestId;
 const INITIAL_COPY_BYTES: u32 = 128 << 10;
 const MIN_COPY_BYTES: u32 = 32 << 10;
 const MAX_COPY_BYTES: u32 = 1 << 20;
-/// A copy that takes more ticks than this counts as slow.
+/// A recovery's copy of records counts as slow if it takes more ticks than this.
 const SLOW_COPY_THRESHOLD_TICKS: u32 = 8;
 /// The minimum number of ticks to wait for the next message with page images.
 const IMAGE_WAIT_TICKS: u32 = 4;
@@ -20,7 +20,7 @@ pub(super) struct CopyPacer {
     /// The outstanding request for records. Retries use the same ID, so the first response to any of them is accepted.
     pub(super) request: Option<RequestId>,
     pub(super) max_bytes: u32,
-    /// The number of retries. Each goes to a different source.
+    /// The number of retries of the request for records. Each retry goes to a different source segment.
     pub(super) retries: usize,
     /// For how many more ticks page images are expected.
     image_wait_ticks: u32,
@@ -48,8 +48,8 @@ impl CopyPacer {
         }
     }
 
-    /// Records that the segment has received more records or a different truncation history, and adapts the request
-    /// size to how long that took.
+    /// Notes that the segment has received more records or a different truncation history, and adapts the size of copy
+    /// requests to how long that took.
     pub(super) fn on_progress(&mut self) {
         let is_quick = self.backoff.on_response() <= SLOW_COPY_THRESHOLD_TICKS;
         let bytes = if is_quick { self.max_bytes * 2 } else { self.max_bytes / 2 };

@@ -9,8 +9,8 @@ use crate::injected_bugs::InjectedBug;
 use crate::writer::WriterCore;
 
 impl RecoveryCore {
-    /// Requests that page reads be allowed before the volume is fully open. The recovered VDL then cannot change once
-    /// it is decided: the recovery fails instead.
+    /// Requests that page reads be allowed before the volume is fully open. The recovered VDL is then final once it is
+    /// decided: if it would have to change, the recovery fails.
     pub fn request_early_reads(&mut self) {
         self.early_reads_requested = true;
     }
@@ -33,8 +33,9 @@ impl RecoveryCore {
         }
     }
 
-    /// Sets whether writing the new truncation history is deferred, which also delays the first commit. A previous
-    /// writer may still have a read lease from the unreachable segments, and must stop serving before that commit.
+    /// Sets whether writing the new truncation history is deferred, which also delays the first commit. The delay is
+    /// needed because a previous writer may still hold a read lease (permission to serve reads) from segments that this
+    /// recovery cannot reach, and must stop serving before that commit.
     pub fn set_history_deferred(&mut self, is_held: bool) {
         self.is_history_deferred = is_held;
     }

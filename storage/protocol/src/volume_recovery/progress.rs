@@ -1,4 +1,5 @@
-//! Handles responses in batches, because checking whether a recovery can proceed involves all groups.
+//! Handles a recovery's responses in batches. Checking whether the recovery can proceed involves all groups, which is
+//! too costly to repeat for each response.
 
 use super::*;
 

@@ -6,7 +6,8 @@ use crate::injected_bugs::InjectedBug;
 use crate::recovery_decision::voting_reports;
 
 impl RecoveryCore {
-    /// Whether this recovery's memberships are final, and it has begun to act on its decision.
+    /// Whether the sealing phase is over: this recovery's memberships are final, and it has begun to act on its
+    /// decision about the end of the log.
     pub fn is_sealed(&self) -> bool {
         self.is_sealed
     }
@@ -29,7 +30,8 @@ impl RecoveryCore {
         })
     }
 
-    /// Continues under a membership that segments have reported. Returns whether that is possible.
+    /// Continues the recovery under a newer membership that segments have reported. Returns false if that is no longer
+    /// possible.
     pub(crate) fn adopt_membership(&mut self, pg: PgId, membership: Arc<Membership>) -> bool {
         if self.is_serving_early_reads {
             self.state = RecoveryState::Undecidable(DecisionError::LayoutChanged);
@@ -48,7 +50,8 @@ impl RecoveryCore {
         )
     }
 
-    /// Continues under another membership, and repeats the decision. The reports of the remaining segments stay valid.
+    /// Continues the recovery under another membership for this group, and decides the end of the log again. The
+    /// reports of the segments that are still members stay valid.
     pub(crate) fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         assert!(!self.is_sealed, "an opener keeps the memberships that it has acted on");
         let group = &mut self.groups[pg.get() as usize];
@@ -112,8 +115,8 @@ impl RecoveryCore {
 }
 
 impl GroupProgress {
-    /// Whether the group is sealed: a write quorum has promised the epoch, and a read quorum of undamaged, caught-up
-    /// segments has the membership.
+    /// Whether the group is sealed: a write quorum has promised to reject older epochs, and a read quorum of undamaged,
+    /// caught-up segments has stored the membership.
     fn is_sealed(&self, bugs: BugInjection) -> bool {
         let GroupReports { membership, reports } = &self.reports;
         let is_sound = |segment| self.segments.iter().any(|c| c.segment == segment && c.is_undamaged);

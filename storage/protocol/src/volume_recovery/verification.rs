@@ -23,9 +23,9 @@ pub(super) struct Verification {
 }
 
 impl RecoveryCore {
-    /// Like [`RecoveryCore::start`], for a volume that can grow and a store that may have been rolled back. `stored`
-    /// has the recovery's epoch, `seal_request` is a random non-zero number, and `nodes` lists all nodes that have
-    /// joined the cluster.
+    /// Like [`RecoveryCore::start`], for a volume that can grow and a metadata store that may have been rolled back.
+    /// `stored_layout` must have the recovery's epoch, `seal_request` is a random non-zero number, and `nodes` lists
+    /// all nodes that have joined the cluster.
     ///
     /// # Panics
     /// Panics if there is no group.
@@ -60,7 +60,7 @@ impl RecoveryCore {
             || self.bugs.has(InjectedBug::NoSurveyAfterSealing)
     }
 
-    /// Whether a segment's report shows that it may have promised this epoch to another recovery.
+    /// Whether a segment's report shows that another recovery may have sealed the segment with this recovery's epoch.
     pub(super) fn shows_epoch_conflict(&self, report: &SealReport) -> bool {
         let is_foreign = self.verification.as_ref().is_some_and(|check| check.seal_request != report.request);
         is_foreign
@@ -88,8 +88,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Queries the nodes for groups beyond the last known one. This starts once a read quorum of group 0 is sealed,
-    /// because after that no earlier writer can finish adding a group.
+    /// Queries the nodes for groups beyond the last known one. The query starts once a read quorum of group 0 is sealed
+    /// (rejects older epochs), because after that no earlier writer can finish adding a group.
     pub(super) fn check_groups(&mut self) {
         let is_running = matches!(self.state, RecoveryState::Sealing | RecoveryState::Copying);
         if self.has_all_groups() || !is_running || !self.groups[0].has_read_quorum(self.bugs, |_| true) {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::stored_page::{MAX_STORED_PAGES, StoredBlob, StoredPage};
 
-/// The flag in a blob's length field that marks it as compressed.
+/// The flag that marks a stored page image or delta as compressed. It is a bit of the length field.
 const COMPRESSED_FLAG: u16 = 1 << 15;
 /// The minimum encoded size of a stored page: its ID, LSN and two lengths.
 const MIN_STORED_PAGE_BYTES: usize = 20;

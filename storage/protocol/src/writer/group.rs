@@ -35,8 +35,8 @@ pub(super) struct Group {
     pgcl: Lsn,
     /// The group's last record at or below VDL.
     tail_lsn: Lsn,
-    /// An LSN range, exclusive at both ends, in which the group has no record. A read floor within it need not be
-    /// announced.
+    /// An LSN range, exclusive at both ends, in which the group has no record. A new read floor within this range need
+    /// not be sent to the group's segments.
     empty_lsn_range: (Lsn, Lsn),
     pub(super) is_active: bool,
 }
@@ -138,8 +138,8 @@ impl Group {
         self.segment_links.iter().any(|link| self.link_has_pending_message(link))
     }
 
-    /// A bit mask of the segments that have a message due to be sent, by index. Two memberships together have fewer
-    /// than 64 segments.
+    /// A bit mask of the segments that have a message due to be sent, by index. The mask is wide enough, because a
+    /// group's current and pending memberships together have fewer than 64 segments.
     pub(super) fn due_link_mask(
         &self,
         pace: SendPacing,
@@ -199,7 +199,7 @@ impl Group {
         }
     }
 
-    /// Whether the batch being filled may be sent now, given that up to `batches` may be in flight.
+    /// Whether the batch being filled may be sent now, if at most `batches` batches may be in flight.
     fn may_send_open_batch(&self, batches: usize) -> bool {
         self.retained_batches.len() - self.acked_batch_count < batches
             || self.open_batch.len_bytes() >= IMMEDIATE_SEND_BYTES
@@ -255,8 +255,8 @@ impl Group {
         );
     }
 
-    /// Returns the next batch to send to the segment at index `at`, skipping those that it already has. If that is the
-    /// batch being filled, it is closed now, just as it is sent.
+    /// Returns the next batch to send to the segment at index `at`, skipping batches that the segment already has. If
+    /// the next batch is still being filled, it is closed now, at the moment of sending.
     #[inline]
     fn next_batch(&mut self, at: usize) -> Option<RecordBatch> {
         loop {
@@ -347,7 +347,8 @@ impl Group {
         });
     }
 
-    /// Records the VDL and read floor that a segment has reported. A restart may have lowered them.
+    /// Notes the VDL and read floor that a segment has reported. They may be lower than before if the segment has
+    /// restarted.
     pub(super) fn update_positions(&mut self, status: &Status) {
         if let Some(link) = self.link(status.from.segment) {
             link.confirmed_positions = (status.has_joined && status.is_undamaged)
@@ -440,7 +441,8 @@ impl Group {
         WriterEvent::ReadyToSend(from)
     }
 
-    /// Records the membership epoch that a segment has reported. The segment is known to have the truncation history.
+    /// Notes the membership epoch that a segment has reported. Call this only once the segment is known to have the
+    /// truncation history.
     pub(super) fn on_membership_reported(
         &mut self,
         from: Address,

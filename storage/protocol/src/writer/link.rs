@@ -15,8 +15,8 @@ pub(super) struct SendContext<'a> {
     pub(super) read_floor: Lsn,
 }
 
-/// The handshake step that a segment must complete before it accepts records. Each request is sent once, and again by
-/// any tick that finds it without a response.
+/// The handshake step that a segment must complete before it accepts records. Each step's request is sent once, and is
+/// resent at every tick until there is a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LinkState {
     /// The segment is not connected, or cannot serve requests.
@@ -36,15 +36,15 @@ pub(super) struct SegmentLink {
     pub(super) segment: SegmentId,
     pub(super) node: NodeId,
     pub(super) state: LinkState,
-    /// The highest SCL acknowledged under this writer's epoch.
+    /// The highest SCL that the segment has acknowledged under this writer's epoch.
     pub(super) scl: Lsn,
     /// The newest membership epoch that the segment has reported as durable.
     pub(super) membership_epoch: MembershipEpoch,
-    /// The sequence number of the next batch to send, counted from the group's first.
+    /// The sequence number of the next batch to send, counted from the group's first batch.
     pub(super) next_batch_seq: u64,
     /// Whether the VDL and read floor must be sent to the segment even without records.
     pub(super) must_send_positions: bool,
-    /// The VDL and read floor that the segment should have, unless a message was lost.
+    /// The VDL and read floor that were last sent to the segment. It has them unless a message was lost.
     pub(super) sent_positions: Option<(Lsn, Lsn)>,
     /// The VDL and read floor that the segment last reported. The value is `None` while the segment is joining its
     /// group and cannot count in quorums without receiving those two LSNs.

@@ -85,8 +85,8 @@ impl WriterCore {
         self.groups.get(pg.get() as usize).map(Group::pgcl)
     }
 
-    /// The group's last record at or below the current VDL. It can be used with any read point up to that VDL. So
-    /// obtain it *after* the read point, never before (README, rule 14).
+    /// The LSN of the group's last record at or below the current VDL. The result is valid for any read point up to
+    /// that VDL, so obtain it *after* the read point, never before (README, rule 14).
     pub fn pg_tail(&self, pg: PgId) -> Option<Lsn> {
         self.groups.get(pg.get() as usize).map(Group::tail_lsn)
     }
@@ -106,14 +106,14 @@ impl WriterCore {
         self.groups.get(pg.get() as usize).into_iter().flat_map(Group::segments)
     }
 
-    /// The segments that are known to be complete up to a read point at or below VDL. Other segments may still be
-    /// tried, and reject the read if they are behind.
+    /// The segments that are known to have all records up to `read_point`, which must be at or below VDL. Other
+    /// segments may still be tried, and reject the read if they are behind.
     pub fn up_to_date_segments(&self, pg: PgId, read_point: Lsn) -> impl Iterator<Item = SegmentId> {
         let needed = self.pg_tail(pg).map_or(Lsn::MAX, |tail| tail.min(read_point));
         self.segments(pg).filter(move |s| s.is_ready && s.scl >= needed).map(|s| s.segment)
     }
 
-    /// Whether a member accepts records, and has everything that was durable when it joined (README, rule 8).
+    /// Whether a member segment accepts records, and has all records that were durable when it joined (README, rule 8).
     pub(crate) fn has_joined(&self, pg: PgId, member: &Member) -> bool {
         let durable = self.pg_tail(pg).map(|tail| (self.vdl, tail));
         self.segments(pg).any(|s| {

@@ -1,8 +1,8 @@
 //! Quiescence: the writer sends nothing to idle groups (README, rule 29).
 //!
 //! A segment does not need a VDL or a read floor above its group's last record. Once every connected segment has
-//! confirmed both, the group is *quiescent*, and ticks skip it until it gets a record, a connection, a membership or a
-//! message.
+//! confirmed that both have reached that record, the group is *quiescent*. Ticks then skip the group until it gets a
+//! record, a connection, a membership or a message.
 
 use super::*;
 

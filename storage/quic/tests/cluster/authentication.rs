@@ -56,8 +56,8 @@ fn member_removed_from_the_allowlist_is_disconnected() {
     volume.wait_durable_blocking(model.append_text(&volume, &[PageId::new(1)], b"back")).expect("durable");
 }
 
-/// A node that is missing from the allowlist is not used, even though the cluster's authority has signed its
-/// certificate.
+/// Tests that a node that is missing from the allowlist is not used, even though the cluster's certificate authority
+/// has signed its certificate.
 #[test]
 fn node_missing_from_the_allowlist_is_not_used() {
     let (nodes, admitted, last) = (Nodes::start(), MemberAllowlist::default(), NodeId::new(6));

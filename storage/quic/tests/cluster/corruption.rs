@@ -13,7 +13,7 @@ use crate::wiped::{is_caught_up, segment_ids_on_node, write};
 
 const DAMAGED_NODE: NodeId = NodeId::new(3);
 
-/// Writes until the damaged node has coalesced `chunks` more chunks into images, and has all records.
+/// Writes until the damaged node has coalesced `chunks` more log chunks into page images and has received all records.
 fn write_until_recycled(model: &mut Model, volume: &Volume, nodes: &Nodes, chunks: u64) {
     let recycled = || nodes.shard(DAMAGED_NODE).counters().chunks_recycled;
     let (wanted, mut round) = (recycled() + chunks, 0_u64);
@@ -50,7 +50,7 @@ fn start() -> Nodes {
     })
 }
 
-/// Makes the damaged node's image of every eighth page unreadable, and returns their number.
+/// Makes every eighth page's image unreadable on the node that the test damages. Returns the number of images affected.
 fn damage_images(nodes: &Nodes) -> usize {
     let storage = &nodes.storages[&DAMAGED_NODE];
     // The node's page store stops changing once the log is within its window.

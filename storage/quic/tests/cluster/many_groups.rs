@@ -1,4 +1,5 @@
-//! A volume of many small groups grows, commits, fails over and repairs a node. `make groups` runs it with 13,000.
+//! Tests that a volume of many small protection groups grows, commits, fails over and repairs a node. `make groups`
+//! runs the test with 13,000 groups.
 
 use std::time::{Duration, Instant};
 

@@ -43,7 +43,8 @@ pub struct Nodes {
     pub allowlist: MemberAllowlist,
     /// The number of shards for the next node that starts.
     pub shard_count: usize,
-    /// Whether the next volume has tail segments. Those of its first group are on nodes 2, 4 and 6.
+    /// Whether the next volume that is created has tail (log-only) segments. In its first protection group, they are on
+    /// nodes 2, 4 and 6.
     pub has_tail_segments: bool,
     pub segment_pages: u64,
 }

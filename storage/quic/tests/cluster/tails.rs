@@ -1,5 +1,5 @@
-//! Tests of tail segments. In a volume of one group, nodes 1, 3 and 5 have the full segments, and the others have the
-//! tails.
+//! Tests of tail segments, which store only the log and no page images. In a volume with one protection group, nodes 1,
+//! 3 and 5 have the full segments, and the other nodes have the tail segments.
 
 use redoubt_node::ShardOptions;
 use redoubt_protocol::NodeId;

@@ -19,8 +19,8 @@ impl RecoveredState {
 }
 
 impl World {
-    /// Checks the volume layout that a process has rebuilt by querying the nodes. Recovery would detect errors in it
-    /// too, but would then be stuck.
+    /// Checks the volume layout that a process has rebuilt by querying the nodes. Recovery would also detect an error
+    /// in the layout, but would get stuck instead of reporting it.
     pub(super) fn check_discovered_layout(
         &self,
         stored: &StoredLayout,

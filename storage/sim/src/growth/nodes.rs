@@ -89,7 +89,8 @@ impl Node {
 }
 
 impl Segment {
-    /// Returns the LSN of the last record in the page that this segment would serve, or `None` if it rejects the read.
+    /// Returns the LSN of the last record in the page version that this segment would serve, or `None` if the segment
+    /// rejects the read.
     pub(super) fn read(&self, read: &ReadPage) -> Option<Lsn> {
         self.core.check_page_read(read).ok()?;
         Some(self.records.range(..=read.read_point).next_back().map_or(Lsn::ZERO, |(lsn, _)| *lsn))

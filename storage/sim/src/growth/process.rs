@@ -264,8 +264,8 @@ impl World {
         Ok(())
     }
 
-    /// Runs the writer for one tick. Most records go to the last protection group, so that a replaced writer may remain
-    /// unaware of its successor.
+    /// Runs the writer for one tick. Most records go to the last protection group, so that a writer that has been
+    /// replaced may remain unaware of the new writer.
     fn step_writer(&mut self, process: &mut Process) -> Result<(), String> {
         let Some(writer) = &mut process.writer else { return Ok(()) };
         for (lsn, pg) in process.unacknowledged_records.extract_if(..=writer.vdl(), |_, _| true) {
@@ -306,8 +306,8 @@ impl World {
         Ok(())
     }
 
-    /// Corrects the metadata store if its counters are behind the writer's. Returns true unless the store has a newer
-    /// writer's epoch.
+    /// Corrects the metadata store if its volume counters are behind the writer's. Returns false if the store already
+    /// has the epoch of a newer writer.
     fn correct_store_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
         let stored = self.counters();
         if stored.volume_epoch <= known.volume_epoch && stored.is_behind(known) {

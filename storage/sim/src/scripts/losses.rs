@@ -53,7 +53,8 @@ impl World {
         id
     }
 
-    /// Abandons a host as an administrator would: adds another host in its zone and drains this one.
+    /// Abandons a host as an administrator would: adds another host in its zone, and drains the abandoned host of its
+    /// segments.
     fn drain_host(&mut self, host: usize) {
         self.trace_major(&"operator", format_args!("drains host {host}"));
         self.metadata.pool.active_nodes.extend([node_of_host(host + INITIAL_HOSTS)]);
@@ -61,7 +62,7 @@ impl World {
     }
 
     /// Cuts `hosts` off and runs briefly, so that only the other four hosts have the newly acknowledged records.
-    /// Returns the ID of the block rules.
+    /// Returns the ID of the network's blocking rules, for lifting the partition.
     fn make_hosts_lag(&mut self, hosts: &[usize]) -> u64 {
         let id = self.isolate(hosts);
         self.partition_hosts(id, hosts, [Endpoint::Compute(self.metadata.epoch)]);

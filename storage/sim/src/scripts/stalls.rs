@@ -10,12 +10,13 @@ use super::TARGET_GROUP;
 use crate::party::Endpoint;
 use crate::world::World;
 
-/// The time allowed for catching up, by the host's clock. It covers a transfer's timeout and one more attempt.
+/// The time that a lagging segment is allowed for catching up, by its host's clock. It covers the timeout of a page
+/// transfer and one more attempt.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl World {
-    /// Stalls a page transfer and checks that the segment still catches up. The simulation relays a neighbour's first
-    /// pages to a lagging segment, and drops the requests for more.
+    /// Stalls a page transfer and checks that the lagging segment still catches up. The simulation relays the first
+    /// pages from a neighbouring segment to the lagging one, and then drops the requests for more.
     pub(super) fn stall_transfer(&mut self, source: FillSource) {
         // Stop the writer's workload.
         self.config.mtr_interval_us = 1_000_000_000;
@@ -37,8 +38,8 @@ impl World {
         self.network.segment_denied_records = None;
     }
 
-    /// Commits records that one segment does not receive, and has `donor` offer it pages instead. Returns the LSN of
-    /// the last record if the segment accepted the offer.
+    /// Commits records that the `lagging` segment does not receive, and has `donor` offer that segment page images
+    /// instead. Returns the LSN of the last record if the offer was accepted.
     fn begin_transfer(&mut self, donor: Address, lagging: Address, source: FillSource) -> Option<Lsn> {
         let (at, epoch) = (self.computes.len() - 1, self.writer_epoch().expect("the volume is open"));
         // Change more pages than fit in one message.

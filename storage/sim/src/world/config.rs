@@ -5,7 +5,7 @@ use crate::faults::{Fault, FaultPlan};
 use crate::rng::Rng;
 use redoubt_protocol::NodeId;
 
-/// The number of chunks in a log that is so large that no run recycles any.
+/// The number of chunks in a log that is so large that no simulated run has to recycle a chunk.
 pub(super) const LARGE_LOG_CHUNKS: u64 = 100;
 
 /// How many LSNs a writer may allocate beyond the durable ones when all nodes share one small log. The limit is low

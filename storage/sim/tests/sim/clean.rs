@@ -1,4 +1,4 @@
-//! Seeds without injected bugs. No invariant may be violated, and every kind of fault must actually occur.
+//! Runs seeds without injected bugs. No invariant may be violated, and every kind of fault must actually occur.
 
 use std::ops::Range;
 

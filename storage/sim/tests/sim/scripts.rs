@@ -1,4 +1,5 @@
-//! Scripts without injected bugs. Whichever faults coincide, no data may be lost and the volume must not stall.
+//! Runs the scripted scenarios without injected bugs. Whichever faults coincide, no data may be lost and the volume
+//! must not stall.
 
 use redoubt_sim::{Options, Script, Trace, run};
 
@@ -107,7 +108,7 @@ fn spares_replace_nodes_that_stay_down() {
     assert_eq!(first_failure(Script::SparesTakeOver, 0..6), None);
 }
 
-/// A run must depend only on its seed. This uses a script that keeps the logs full, a case that once was
+/// Checks that a run depends only on its seed. It uses a script that keeps the logs full, because that case once was
 /// nondeterministic.
 #[test]
 fn a_script_replays_deterministically() {

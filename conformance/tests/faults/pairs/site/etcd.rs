@@ -57,7 +57,7 @@ impl ThreeMachineCluster {
         }
     }
 
-    /// Copies all members' directories at a single point in time.
+    /// Copies the data directories of all etcd members at a single point in time.
     pub fn back_up_etcd(&self) {
         self.signal_etcd("STOP", &MACHINES);
         let threads = MACHINES

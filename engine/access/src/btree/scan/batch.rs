@@ -128,7 +128,8 @@ impl Batch {
     }
 }
 
-/// Appends the TIDs of consecutive single-entry items, and returns the remaining slots.
+/// Appends the TIDs of consecutive items that each hold a single entry, up to `max_entries`, and returns the slots that
+/// were not consumed.
 #[inline(never)]
 fn push_single_tids<Slots>(tids: &mut Vec<Tid>, node: Node<'_>, mut slots: Slots, max_entries: usize) -> Slots
 where

@@ -11,8 +11,8 @@ use crate::heap::Direction;
 use redoubt_functions::key::KeyLayout;
 use std::ops::Bound;
 
-/// The condition on one index column. A filter has one of these for each column, up to the last column with a
-/// condition.
+/// The condition on one index column. A scan's filter has one `ColumnFilter` for each column, up to the last column
+/// with a condition.
 pub struct ColumnFilter {
     /// The allowed ranges for the part of the key that starts at this column. They are sorted and disjoint.
     pub ranges: Vec<KeyRange>,
@@ -22,10 +22,10 @@ pub struct ColumnFilter {
 
 /// How to find where a column ends.
 pub enum ColumnEnd {
-    /// Each range is a single value, so the column is as long as that value.
+    /// Each range of allowed values for this column contains a single value, so the column is as long as that value.
     FromValue,
-    /// The column's length follows from the key layout of its type and whether it is descending. If there is no layout,
-    /// later columns are not checked.
+    /// The column's length follows from the key layout of its type (first field) and whether the column is descending
+    /// (second field). If the type has no layout, later columns are not checked.
     FromType(Option<KeyLayout>, bool),
 }
 
@@ -65,8 +65,8 @@ pub(super) fn find_failing_column<'f>(
 }
 
 impl BTreeScan {
-    /// Tests the current entry against `filter`. If it fails, skips the following entries that must also fail; the scan
-    /// cannot change direction after that.
+    /// Tests the current entry against `filter`. If it fails, also skips the following entries that are certain to
+    /// fail. The scan cannot change direction after that.
     pub fn skip(&mut self, filter: &[ColumnFilter], direction: Direction) -> SkipAction {
         let (key, is_forward) = (self.entry().key, direction == Direction::Forward);
         let Some((start, next)) = find_failing_column(filter, key, is_forward) else {

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 const BATCH_SIZE_DIVISOR: usize = 50;
 /// The maximum number of nodes in a batch.
 const MAX_BATCH_NODES: usize = 1024;
-/// The minimum batch size that justifies starting threads.
+/// The minimum number of nodes in a batch for which it is worth starting threads.
 const MIN_PARALLEL_BATCH_NODES: usize = 16;
 /// The memory overhead of a node, in addition to its coordinates, links and rows.
 const NODE_OVERHEAD_BYTES: usize = 256;
@@ -42,8 +42,8 @@ struct Node {
     rows: Vec<Tid>,
 }
 
-/// A graph under construction, whose nodes are identified by their indexes in these slices. They are sorted by node
-/// number, so the first has the highest level.
+/// A graph under construction, whose nodes are identified by their indexes in these slices. The nodes are sorted by
+/// node number, which determines a node's level, so the first has the highest level.
 #[derive(Clone, Copy)]
 struct InMemoryGraph<'a> {
     class: &'static VectorClass,
@@ -74,7 +74,7 @@ impl<'a> Graph for InMemoryGraph<'a> {
 }
 
 impl<'a> GraphBuilder<'a> {
-    /// Creates a builder that may use as much memory as the index's cache.
+    /// Creates a builder whose memory limit is the size limit of the index's vector cache.
     pub fn new(index: &'a VectorIndex, m: usize, ef_construction: usize) -> Self {
         Self { index, m, ef_construction, nodes: BTreeMap::new(), used_bytes: 0 }
     }

@@ -45,8 +45,8 @@ pub(super) trait Graph {
             .transpose()
     }
 
-    /// Returns the `width` nearest nodes on each level from 0 to `top`, or to the graph's highest level if that is
-    /// lower.
+    /// Returns, for each level from 0 to `top`, the `width` nodes nearest to `query`. Stops at the graph's highest
+    /// level if that is below `top`.
     fn search_all_levels(&mut self, query: &[u8], top: u8, width: usize) -> PgResult<Vec<Vec<Candidate>>> {
         let Some((entrance, highest)) = self.entry_point()? else { return Ok(Vec::new()) };
         let (mut nearest, mut levels) = (Vec::from_iter(self.make_candidate(entrance, query)?), Vec::new());

@@ -18,12 +18,12 @@ use std::sync::Arc;
 /// Unused HNSW nodes are removed only if at least one node in this many is unused, because removal has to read all
 /// links of the graph.
 const MIN_UNUSED_NODES_DIVISOR: usize = 20;
-/// The memory needed per removed node, including its neighbours.
+/// The memory that vacuum needs for each graph node that it removes, including that node's neighbours.
 const BYTES_PER_REMOVED_NODE: usize = 128;
 
 impl VectorIndex {
-    /// Removes the HNSW nodes that have no rows left, and returns how many. It may be called only by the vacuum that
-    /// has just removed the rows.
+    /// Removes the HNSW nodes that have no rows left, and returns how many. Only the vacuum that has just removed the
+    /// dead rows from this index may call this.
     ///
     /// # Errors
     /// Same as [`VectorIndex::insert`], or an interrupt.
@@ -49,7 +49,8 @@ impl VectorIndex {
         Ok(removed)
     }
 
-    /// Returns up to `max_nodes` nodes without rows, or none if there are too few to be worth removing.
+    /// Returns up to `max_nodes` graph nodes that no longer have any rows. Returns none if there are too few to be
+    /// worth removing.
     fn find_unused_nodes(&self, max_nodes: usize) -> PgResult<RemovalSet> {
         let (mut scan, mut unused, mut last) =
             (self.scan_prefix(&[VECTOR_KEY_TAG]), RemovalSet::default(), None);
@@ -110,7 +111,8 @@ impl VectorIndex {
         Ok(doomed.len())
     }
 
-    /// Waits for in-progress insertions, and makes later ones avoid these nodes. The entry point is never marked.
+    /// Marks `nodes` for removal: waits for in-progress insertions, and makes later insertions avoid these nodes. The
+    /// graph's entry point is never marked.
     fn mark_for_removal(&mut self, mut nodes: RemovalSet) -> PgResult<Arc<RemovalSet>> {
         let mut doomed = self.tree.graph_locks.lock_exclusive();
         if let Some((entrance, _)) = self.entry_point()? {
@@ -121,7 +123,8 @@ impl VectorIndex {
         Ok(doomed.clone())
     }
 
-    /// Replaces a node's links to nodes being removed with links to the best nodes reachable through them.
+    /// Replaces those links of a node that point to nodes being removed. The new links go to the best nodes that are
+    /// reachable through the removed ones.
     fn relink_around_removed_nodes(&mut self, node: u64, level: u8, m: usize, width: usize) -> PgResult<()> {
         let Some(vector) = self.vector(node)? else { return Ok(()) };
         let (mut open, mut seen, mut candidates) =

@@ -34,8 +34,8 @@ pub(crate) type JoinColumns = Vec<(Arc<str>, JoinValue)>;
 pub(crate) enum MatchStrictness {
     /// The expression must be exactly what the analyzer produces when a query names the merged column.
     Exact,
-    /// The expression may lack a cast, and may read either side of an inner join. Trees stored by earlier releases
-    /// contain such expressions.
+    /// The expression may omit the cast to the common type, and for an inner join it may read the column of either
+    /// side. Trees stored by earlier releases contain such expressions.
     Loose,
 }
 
@@ -70,7 +70,8 @@ impl JoinValue {
         }
     }
 
-    /// The range-table index and attribute number of the column that primarily supplies the value.
+    /// The range-table index and attribute number of the input column that supplies the value. For a merged column,
+    /// this is the column of its primary side.
     pub(crate) fn source_column(&self) -> (usize, i16) {
         match self {
             JoinValue::Column { rt, attno, .. } => (*rt, *attno),
@@ -124,7 +125,8 @@ impl MergedColumn {
         }
     }
 
-    /// Whether `expr` matches the given side, cast to the common type if necessary.
+    /// Whether `expr` is the value of `side`, one of the two merged columns, with a cast to the common type if one is
+    /// necessary.
     fn matches_side(&self, side: &JoinValue, expr: &Expr, levels: usize, agreement: MatchStrictness) -> bool {
         if needs_no_cast(side.ty(), self.ty) {
             return side.matches(expr, levels, agreement);
@@ -143,7 +145,8 @@ impl MergedColumn {
     }
 }
 
-/// The columns of a FROM item. A join's columns take their names from its sides, with the merged columns first.
+/// Returns the columns of a FROM item. For a join, the columns merged by USING come first, and all columns take their
+/// names from the join's inputs.
 pub(crate) fn join_columns(item: &FromItem, query: &Query) -> JoinColumns {
     match item {
         FromItem::Rte(rt) => {

@@ -13,18 +13,18 @@ use crate::analyzer::Analyzer;
 use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_version::Leniency;
 
-/// The rules that the analyzer applies to columns merged by JOIN ... USING: PostgreSQL's, or those of releases up to
-/// 0.5.0.
+/// The rules that the analyzer applies to columns merged by JOIN ... USING: PostgreSQL's, or those of Redoubt's
+/// releases up to 0.5.0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum UsingRules {
     /// No statement is being analyzed.
     #[default]
     Idle,
-    /// PostgreSQL's rules for USING columns apply, and the rules of releases up to 0.5.0 would have given the same
-    /// result so far.
+    /// PostgreSQL's rules for USING columns apply. For the part of the statement analyzed so far, the rules of
+    /// Redoubt's releases up to 0.5.0 would have given the same result.
     Postgres,
-    /// PostgreSQL's rules for USING columns apply, and the rules of releases up to 0.5.0 would have given a different
-    /// result.
+    /// PostgreSQL's rules for USING columns apply, and the rules of Redoubt's releases up to 0.5.0 would have given a
+    /// different result.
     PostgresDiffersFromLegacy,
     /// The legacy rules of releases up to 0.5.0 apply.
     Legacy,

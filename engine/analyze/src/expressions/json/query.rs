@@ -229,7 +229,8 @@ impl Analyzer<'_> {
         Ok([text_const(raw.map_or(assumed, |raw| raw.keywords)), default])
     }
 
-    /// Analyzes a DEFAULT expression. Conversion from `jsonb` and domain checks are deferred until the value is needed.
+    /// Analyzes the DEFAULT expression of an SQL/JSON function. Conversion from `jsonb` and domain checks are deferred
+    /// until the value is needed.
     fn transform_json_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
         let (value, pos) = (self.transform_expr(raw, self.expr_kind())?, raw.location());
         if let Some(flaw) = default_expr_error(&value) {

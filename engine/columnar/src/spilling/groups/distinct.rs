@@ -15,7 +15,7 @@ use futures_util::TryStreamExt;
 use std::any::Any;
 use std::sync::Arc;
 
-/// The spilled values of each `count(DISTINCT x)` call of a group table.
+/// The spilled values of each `count(DISTINCT x)` call in a hash aggregation's table of groups.
 #[derive(Default)]
 pub(super) struct DistinctSpills(Vec<Option<SpilledPairs>>);
 
@@ -29,7 +29,7 @@ fn distinct_accumulators(table: &mut GroupTable) -> impl Iterator<Item = &mut Di
 }
 
 impl DistinctSpills {
-    /// Spills the values seen so far, unless they take little memory.
+    /// Spills the DISTINCT values seen so far, unless they take little memory.
     pub(super) fn spill(&mut self, operator: &OperatorContext, table: &mut GroupTable) -> Result<()> {
         if distinct_accumulators(table).map(|counts| counts.seen_pairs_bytes()).sum::<usize>()
             <= operator.small_hash_table_limit()

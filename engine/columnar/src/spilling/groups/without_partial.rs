@@ -129,12 +129,13 @@ impl AggregationPass {
         Ok(self.operator.try_reserve_hash_table(&self.memory, self.bytes()))
     }
 
-    /// Returns the hash table's size, including the set of group hashes that would have to be built if it spilled.
+    /// Returns the hash table's size in bytes, plus that of the set of group hashes that spilling would have to build.
     fn bytes(&self) -> usize {
         self.table.bytes() + 3 * size_of_val(&*self.group_hashes)
     }
 
-    /// Processes the rest of the input without creating new groups, and returns the spilled rows.
+    /// Processes the rest of the input without creating new groups: rows that belong to no existing group are spilled.
+    /// Returns the buckets that hold them.
     async fn spill_new_groups(&mut self, rest: BatchStream) -> Result<Vec<Bucket>> {
         let known: HashSet<u64> = self.group_hashes.iter().copied().collect();
         // This much is granted even if memory is exhausted.

@@ -1,4 +1,5 @@
-//! Semi and anti joins that stop at a row's first match. DataFusion's own examine all pairs of rows with equal keys.
+//! Semi and anti joins that stop at a row's first match. DataFusion's built-in joins examine all pairs of rows with
+//! equal keys.
 
 use super::as_join;
 use super::table::join_side_keys;
@@ -91,8 +92,8 @@ struct SemiAntiJoin {
     time: Time,
 }
 
-/// Returns the output stream for each probe input. If the join returns build-side rows, the last input to end returns
-/// all of them.
+/// Starts a semi or anti join, and returns the output stream for each probe input. If the join returns build-side rows,
+/// the stream of the last input to end returns all of them.
 pub(super) fn semi_anti_join(
     join: &ExecPlanRef,
     rows: RecordBatch,
@@ -181,8 +182,8 @@ impl SemiAntiJoin {
         Ok(None)
     }
 
-    /// Visits the unmatched rows of a chain, and unlinks the matched ones. Threads may do this concurrently, because
-    /// any link that they store skips only matched rows.
+    /// Visits the unmatched rows of a hash chain, and unlinks the matched ones. Threads may do this concurrently,
+    /// because any link that they store skips only matched rows.
     fn for_each_unmatched(&self, found: &[AtomicBool], head: u32, mut visit: impl FnMut(u32)) {
         let (mut kept, mut row) = (head, head);
         while row != CHAIN_END {
@@ -197,8 +198,8 @@ impl SemiAntiJoin {
         }
     }
 
-    /// Takes rows of one side, each with its first candidate on the other side, and returns those that have a match.
-    /// Each round tries twice as many candidates as the previous one.
+    /// Takes rows of one side of the join, each with its first candidate match on the other side, and returns the rows
+    /// that have a match. Candidates are tested in rounds, and each round tries twice as many as the previous one.
     async fn find_matching_rows(
         &self,
         probe: &KeyedRows,

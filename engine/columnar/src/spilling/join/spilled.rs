@@ -19,11 +19,11 @@ const MIN_RESERVATION_BYTES: usize = 256 << 10;
 /// The maximum number of buckets that a bucket is repartitioned into.
 const MAX_BUCKETS: usize = 32;
 
-/// The buckets of both sides for the same hash range, build side first.
+/// The spill buckets of a join's two sides for the same hash range, build side first.
 struct BucketPair {
     sides: [Bucket; 2],
     partition_depth: u64,
-    /// Whether repartitioning is worth trying: the last partitioning made the pair much smaller.
+    /// Whether repartitioning is worth trying, which it is if the last partitioning made the pair much smaller.
     can_repartition: bool,
 }
 
@@ -33,12 +33,12 @@ fn smaller_side(sides: &[Bucket; 2]) -> (usize, usize) {
     if probe < table { (1, probe) } else { (0, table) }
 }
 
-/// The state of one partition, which takes bucket pairs from a shared list and joins them.
+/// The worker of one DataFusion partition, which takes pairs of spilled buckets from a shared list and joins them.
 struct BucketJoinWorker {
     operator: Arc<OperatorContext>,
     pending_pairs: Arc<Mutex<Vec<BucketPair>>>,
-    /// The memory for this worker's hash table. It stays reserved between pairs, since the nodes above would otherwise
-    /// take it.
+    /// The memory for this worker's hash table. It stays reserved from one pair of buckets to the next, since the plan
+    /// nodes above would otherwise take it.
     reservation: MemoryReservation,
 }
 
@@ -68,7 +68,8 @@ impl OperatorContext {
         (0..self.partition_count()).map(work).collect()
     }
 
-    /// Reserves memory for one worker. All partitions together get a quarter of the limit, if that much is free.
+    /// Reserves memory for one worker that joins spilled buckets. The workers of all partitions together get a quarter
+    /// of the memory limit, if that much is free.
     fn reserve_for_worker(&self) -> MemoryReservation {
         let (room, mut bytes) = (self.new_reservation(), self.limit_bytes() / 4 / self.partition_count());
         while bytes > MIN_RESERVATION_BYTES && room.try_resize(bytes).is_err() {
@@ -89,7 +90,7 @@ impl OperatorContext {
 }
 
 impl BucketJoinWorker {
-    /// Joins the next pair and returns its rows, or `None` if no pairs remain.
+    /// Joins the next pair of buckets and returns the joined rows, or `None` if no pairs remain.
     async fn next(&self) -> Result<Option<BatchStream>> {
         loop {
             let Some(pair) = self.pending_pairs.lock().pop() else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Joins with an in-memory build side, and estimates of the memory that they need.
+//! Joins whose build side is in memory, and estimates of the memory that they need.
 
 use super::as_join;
 use super::existence::{is_semi_or_anti, semi_anti_join};
@@ -54,7 +54,7 @@ pub(super) struct BuildBuffer {
     batches: Vec<RecordBatch>,
     pub size: BuildSideSize,
     memory_counter: RecordBatchMemoryCounter,
-    /// The single integer key, if there is one, whose bounds are tracked.
+    /// The join key, if it is a single integer. Its minimum and maximum are then tracked.
     integer_key: Option<PhysicalExprRef>,
 }
 

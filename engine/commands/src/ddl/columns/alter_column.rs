@@ -28,8 +28,8 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_generation_expression, with_analyze_context};
 use redoubt_statement::transaction::Transaction;
 
-/// Implements ADD COLUMN. Existing rows are not changed, and read as the default's current value. The table is
-/// rewritten only if the value must be computed separately for each row.
+/// Implements ADD COLUMN. Existing rows are not changed; reading the new column in them yields the value that the
+/// default had at this point. The table is rewritten only if the value must be computed separately for each row.
 pub(crate) fn add_table_column(
     tx: Transaction<'_>,
     table: Oid,

@@ -54,8 +54,8 @@ impl ColumnTypeChange {
 }
 
 impl TypeChanges {
-    /// Adds the command if it changes the type of a column that is not already in this set. Returns whether it was
-    /// added.
+    /// Adds an ALTER TABLE subcommand to this set if it changes the type of a column that is not yet in the set.
+    /// Returns whether it was added.
     pub(crate) fn add(
         &mut self,
         tx: Transaction<'_>,

@@ -64,7 +64,7 @@ pub(crate) fn set_expression(
     keys.into_iter().try_for_each(|key| check_references(tx, key))
 }
 
-/// Locks both tables of each validated foreign key that involves a column, and returns the keys' OIDs.
+/// Locks both tables of each validated foreign key that involves the column, and returns the foreign keys' OIDs.
 fn lock_foreign_keys(scope: &StatementScope<'_>, column: ObjectAddress) -> PgResult<Vec<Oid>> {
     let mut keys = Vec::new();
     let dependents = Ddl::new(scope.store(), &scope.search_path).find_dependents(column)?;

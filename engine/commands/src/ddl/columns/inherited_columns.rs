@@ -25,8 +25,8 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// Implements ADD COLUMN for a table and its descendants. A descendant that already has such a column keeps it, and it
-/// is marked as inherited.
+/// Implements ADD COLUMN for a table and its descendants. If a descendant already has such a column, that column is
+/// kept and marked as inherited.
 pub(crate) fn add_column_to_tree(
     tx: Transaction<'_>,
     table: Oid,

@@ -31,7 +31,7 @@ pub(crate) struct CollectedConstraints {
     pub identities: Vec<IdentitySpec>,
     /// CHECK constraints.
     pub checks: Vec<CheckSpec>,
-    /// NOT NULL constraints, in versions where they are named constraints.
+    /// NOT NULL constraints, in the PostgreSQL versions where they are named constraints.
     pub not_nulls: Vec<NotNullSpec>,
     /// PRIMARY KEY and UNIQUE constraints.
     pub keys: Vec<KeySpec>,

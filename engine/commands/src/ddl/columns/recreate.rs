@@ -31,8 +31,8 @@ pub(crate) struct ObjectsToRecreate {
     indexes: Vec<CreateIndex>,
     /// The original indexes with their comments, for restoring comments and flags on the new ones.
     old_indexes: Vec<(Arc<Index>, Option<Arc<str>>)>,
-    /// The CHECK constraints of domains that depend on the column. They are not dropped. Their SQL is analyzed again
-    /// for the new type.
+    /// The domain CHECK constraints that depend on the column. Instead of being dropped and recreated, they have their
+    /// SQL reanalyzed for the new type.
     domain_checks: Vec<(Oid, TableShape, Arc<str>)>,
     addresses: Vec<ObjectAddress>,
 }
@@ -73,7 +73,7 @@ impl ObjectsToRecreate {
         Ok(())
     }
 
-    /// Adds an index to be recreated. It must not belong to a constraint.
+    /// Adds an index to be recreated. The index must not belong to a constraint.
     pub(crate) fn add_index(&mut self, scope: &StatementScope<'_>, index: &Index) -> PgResult<()> {
         let address = ObjectAddress::relation(index.oid);
         if self.addresses.contains(&address) {
@@ -200,8 +200,8 @@ pub(crate) fn clone_index_definition(scope: &StatementScope<'_>, index: &Index) 
     Ok(create)
 }
 
-/// Replaces the parsed SQL expressions with the index's stored ones, because names in the SQL may now resolve
-/// differently.
+/// Replaces the expressions parsed from an index's SQL definition with the index's stored expression trees, because
+/// names in the SQL may now resolve differently.
 fn copy_expressions<'a>(
     index: &Index,
     elements: impl Iterator<Item = &'a mut IndexElement>,

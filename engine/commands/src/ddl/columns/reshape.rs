@@ -1,5 +1,5 @@
-//! Updates stored values of a relation's row type when the relation gains or loses a column. Such a value has the
-//! fields that the type had when it was written, so it must be converted.
+//! Updates stored values of a relation's row type when the relation gains or loses a column. A stored value keeps the
+//! fields that the type had when the value was written, so it must be converted.
 
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::rewrite::{RewriteVersions, rebuild_index, rebuild_indexes, rewrite_rows};
@@ -16,7 +16,8 @@ use redoubt_txn::LockMode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Runs `change`, which adds columns to these relations, and then converts the stored values of their row types.
+/// Runs `change`, which adds columns to the given relations, and then converts the stored values of those relations'
+/// row types.
 pub(crate) fn with_row_type_update<T>(
     tx: Transaction<'_>,
     relations: &[Oid],
@@ -28,7 +29,8 @@ pub(crate) fn with_row_type_update<T>(
     Ok(result)
 }
 
-/// Converts stored values of row types after objects were dropped. A cascade may drop columns of any relation.
+/// After objects were dropped, converts the stored row-type values of each relation that lost a column. A cascading
+/// drop may remove columns from any relation.
 pub(crate) fn convert_row_values_after_drop(tx: Transaction<'_>, dropped: &[ObjectAddress]) -> PgResult<()> {
     let columns = dropped.iter().filter(|object| object.class == class::RELATION && object.sub_id > 0);
     for oid in BTreeSet::from_iter(columns.map(|column| column.object)) {
@@ -61,7 +63,7 @@ fn convert_stored_row_values(tx: Transaction<'_>, before: &Relation) -> PgResult
     rebuild_row_type_indexes(tx, before.oid)
 }
 
-/// Rebuilds the indexes whose keys are of the row type of a relation whose columns have changed.
+/// After a relation's columns have changed, rebuilds the indexes whose keys have that relation's row type.
 pub(crate) fn rebuild_row_type_indexes(tx: Transaction<'_>, relation: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = || indexes_on_row_type(&scope, &*scope.relation(relation)?);

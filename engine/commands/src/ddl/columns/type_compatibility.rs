@@ -23,7 +23,8 @@ const CAST_FROM_CITEXT_PREFIX: &str = "citext:citext_to_";
 pub(crate) enum Conversion {
     /// The stored values can be read as the new type without change.
     None,
-    /// The values are the same but are stored differently. PostgreSQL needs no rewrite in this case.
+    /// The values stay the same, but Redoubt stores them differently under the new type. PostgreSQL needs no rewrite in
+    /// this case.
     ChangeRepresentation,
     /// The values must be computed or checked.
     ComputeOrCheck,
@@ -61,7 +62,7 @@ pub(crate) fn required_conversion(
     Ok(own.max(required_conversion(scope, argument, attnum)?))
 }
 
-/// Whether two types have the same index keys, operator classes and equality.
+/// Whether two types have the same index key encoding, operator classes and equality semantics.
 pub(crate) fn have_same_index_keys(scope: &StatementScope<'_>, old: Oid, new: Oid) -> PgResult<bool> {
     let key_type = |type_oid| {
         base_type(scope, type_oid).map(|base| match base {

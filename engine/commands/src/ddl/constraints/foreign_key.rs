@@ -159,7 +159,8 @@ pub(crate) fn check_references(tx: Transaction<'_>, constraint: Oid) -> PgResult
     Err(error.detail(format!("Key {key}is not present in table \"{}\".", referenced.name)))
 }
 
-/// Formats the referencing columns as `(a, b)=(1, 2) `. Returns an empty string if the user may not read them.
+/// Formats the referencing columns and their values as `(a, b)=(1, 2) `. Returns an empty string if the user may not
+/// read them.
 pub(crate) fn format_key(
     scope: &StatementScope<'_>,
     row: &PgConstraint,

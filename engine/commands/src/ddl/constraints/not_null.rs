@@ -172,8 +172,8 @@ fn store_not_null(
     Ok(NotNullSpec { name: Some(new.name), ..spec.clone() })
 }
 
-/// Adds a constraint to one table. The caller must check the table's rows, and call [`propagate_not_null`] with the
-/// result.
+/// Adds a NOT NULL constraint to one table, without its descendants. The caller must check the table's rows, and call
+/// [`propagate_not_null`] with the result.
 pub(crate) fn store_local_not_null(
     tx: Transaction<'_>,
     table: Oid,

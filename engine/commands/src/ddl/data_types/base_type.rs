@@ -145,7 +145,7 @@ impl BaseTypeOptions<'_> {
         check_same_representation(&[input?.as_ref(), output?.as_ref(), receive?.as_ref(), send?.as_ref()])
     }
 
-    /// Sets all attributes in `row` except the support functions.
+    /// Sets all of the new type's attributes in `row`, except its support functions.
     fn apply_layout(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
         (row.typlen, row.typbyval, row.typalign, row.typstorage) = (-1, false, 'i', 'p');
         if let Some(like) = self.0.resolve_type("like", scope)? {

@@ -26,7 +26,7 @@ struct DomainColumn {
     attnum: i16,
 }
 
-/// Searches for violations in every table that has a column of the domain, or of a domain over it.
+/// Searches for constraint violations in every table that has a column of the domain, or of another domain based on it.
 pub(crate) fn check_rows_of_domain(
     tx: Transaction<'_>,
     domain: Oid,

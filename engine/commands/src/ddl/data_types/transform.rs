@@ -1,5 +1,5 @@
-//! CREATE and DROP TRANSFORM. The functions would be called only by a language handler, and as in PostgreSQL the
-//! handlers for SQL and PL/pgSQL do not use transforms.
+//! CREATE and DROP TRANSFORM. Transform functions are never called: only a language handler would call them and, as in
+//! PostgreSQL, the handlers for SQL and PL/pgSQL do not use transforms.
 
 use crate::ddl::objects::drop::{is_missing_object_error, to_catalog_behavior};
 use crate::ddl::objects::find_object::find_object;
@@ -95,7 +95,8 @@ pub(crate) fn find_transform(scope: &StatementScope<'_>, name: &TransformName) -
     )
 }
 
-/// Records the types of TRANSFORM FOR TYPE in a new function's `pg_proc` row, and returns their transforms.
+/// Records the types listed in TRANSFORM FOR TYPE in a new function's `pg_proc` row, and returns the addresses of their
+/// transforms.
 pub(crate) fn record_function_transforms(
     scope: &StatementScope<'_>,
     types: &[TypeName],

@@ -98,7 +98,7 @@ pub fn create_database(
     version.map_or(Ok(()), |version| set_collation_version(scope.store(), oid, version.name()))
 }
 
-/// Locks the template so that no session can connect to it or drop it, and returns its row.
+/// Locks the template database so that no session can connect to it or drop it, and returns its row.
 fn lock_template(tx: Transaction<'_>, name: &str) -> PgResult<Arc<PgDatabase>> {
     let missing = || {
         let message = format!("template database \"{name}\" does not exist");
@@ -308,7 +308,7 @@ pub(crate) fn check_database_owner(scope: &StatementScope<'_>, row: &PgDatabase)
     Err(permission_denied_error(format!("must be owner of database {}", row.datname)))
 }
 
-/// Whether the current role is an administrator or has CREATEDB.
+/// Whether the current role is an RDS administrator or has CREATEDB.
 fn may_create_databases(scope: &StatementScope<'_>) -> PgResult<bool> {
     let row = scope.catalog().role_by_oid(scope.session_info().user_oid())?;
     Ok(row.is_some_and(|row| row.rolcreatedb) || scope.tx.is_rds_administrator()?)

@@ -36,7 +36,7 @@ pub(crate) struct NewDatabaseOptions {
     icu_locale: Option<String>,
     icu_rules: Option<String>,
     builtin_locale: Option<String>,
-    /// The LOCALE option, in versions where it also sets the ICU or builtin provider's locale.
+    /// The LOCALE option, in the PostgreSQL versions where it also sets the ICU or builtin provider's locale.
     locale: Option<String>,
     collation_version: Option<String>,
 }
@@ -245,8 +245,8 @@ fn has_same_collator(row: &PgDatabase, template: &PgDatabase) -> PgResult<bool> 
     Ok(collator.is_some() && row.collation()?.collator == collator)
 }
 
-/// Returns the version for the built-in `libc` collations in a copy of an empty template, or `None` if they keep their
-/// version.
+/// Returns the collation version that the built-in `libc` collations get in a new database copied from an empty
+/// template, or `None` if they keep the template's version.
 pub(crate) fn built_in_collation_version(
     scope: &StatementScope<'_>,
     row: &PgDatabase,

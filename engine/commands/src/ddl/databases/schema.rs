@@ -12,7 +12,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// Creates a schema, and calls `run` for each of its embedded statements.
+/// Creates a schema, and calls `run` for each statement embedded in the CREATE SCHEMA.
 pub fn create_schema(
     tx: Transaction<'_>,
     create: &CreateSchema,
@@ -47,7 +47,7 @@ pub fn create_schema(
     create_elements(tx, create, schema, &name, owner, run)
 }
 
-/// Runs the embedded statements as the schema's owner, with the schema first in the search path.
+/// Runs the statements embedded in a CREATE SCHEMA as the schema's owner, with the schema first in the search path.
 fn create_elements(
     tx: Transaction<'_>,
     create: &CreateSchema,
@@ -93,7 +93,7 @@ pub(crate) fn check_may_create_in_database(scope: &StatementScope<'_>) -> PgResu
     Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
 }
 
-/// Checks that an embedded statement names no schema other than the one being created.
+/// Checks that a statement embedded in CREATE SCHEMA names no schema other than the one being created.
 fn check_element_schema(utility: &UtilityStatement, name: &str) -> PgResult<()> {
     let said: Option<&ObjectName> = match utility {
         UtilityStatement::CreateSequence(create) => Some(&create.name),

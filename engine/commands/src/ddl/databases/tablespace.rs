@@ -157,7 +157,7 @@ pub(crate) fn assign_table_tablespace(
     assign_tablespace(tx, table, specified)
 }
 
-/// Returns the name for a TABLESPACE clause that puts another index in the same tablespace as this one.
+/// Returns the name of an index's tablespace, for the TABLESPACE clause of another index that must go in the same one.
 pub(crate) fn tablespace_clause(scope: &StatementScope<'_>, index: Oid) -> PgResult<Option<Ident>> {
     let oid = Some(scope.relation(index)?.class.reltablespace)
         .filter(|oid| *oid != 0)
@@ -221,7 +221,7 @@ pub(crate) fn check_may_use_tablespace(tx: Transaction<'_>, name: &Ident) -> PgR
 }
 
 /// Resolves and validates the tablespace that a statement names for a database. `source` is the database whose
-/// relations it will contain.
+/// relations the tablespace will contain.
 pub(crate) fn resolve_database_tablespace(
     scope: &StatementScope<'_>,
     name: &Ident,

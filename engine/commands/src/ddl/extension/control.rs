@@ -8,7 +8,7 @@ use redoubt_statement::settings::file::Assignment;
 use redoubt_statement::settings::split_identifiers;
 use redoubt_version::Behavior;
 
-/// The parameters of an extension, or of one of its versions.
+/// The control file parameters of an extension, or of one of its versions.
 #[derive(Clone)]
 pub struct ControlParameters {
     /// The version to install when none is specified.
@@ -25,7 +25,7 @@ pub struct ControlParameters {
     pub requires_superuser: bool,
     /// Whether any role with CREATE on the database may install the extension. Its scripts then run as a superuser.
     pub trusted: bool,
-    /// The required extensions that must stay in their schemas.
+    /// The required extensions that must not be moved to another schema.
     pub(super) no_relocate: Vec<String>,
     pub(super) directory: Option<String>,
     pub(super) module_pathname: Option<String>,

@@ -26,7 +26,7 @@ pub(super) struct Installation<'a> {
     /// The schema specified in the statement.
     pub schema: Option<&'a str>,
     pub cascade: bool,
-    /// The chain of extensions being created, each required by the previous one. Empty in an update.
+    /// The chain of extensions being created, each required by the previous one. Empty in ALTER EXTENSION UPDATE.
     pub extensions_being_created: &'a [&'a str],
 }
 
@@ -202,8 +202,8 @@ impl Installation<'_> {
         find_installed_extension(&StatementScope::current(self.tx)?, name)?.ok_or(missing)
     }
 
-    /// Whether the current role may install the extension through the privileges of `rds_superuser`. That excludes
-    /// untrusted extensions loaded from files, whose scripts could do anything.
+    /// Whether the current role may install the extension through the privileges of `rds_superuser`. Those privileges
+    /// do not cover untrusted extensions loaded from files, whose scripts could do anything.
     fn may_install_as_administrator(
         self,
         package: &ExtensionPackage,

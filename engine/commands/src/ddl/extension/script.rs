@@ -14,7 +14,7 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// A callback that runs a utility statement, given with the text that it was parsed from.
+/// A callback that runs a utility statement. It also receives the text that the statement was parsed from.
 pub type RunUtility<'a> = &'a dyn Fn(&UtilityStatement, &str) -> PgResult<()>;
 
 /// Characters not allowed in substituted names, because no quoting of them is correct both inside and outside string

@@ -3,7 +3,7 @@
 //! one.
 
 /// The oldest accepted version of each extension, which is the oldest that PostgreSQL can install. For
-/// `pg_stat_statements` it is the first with the current column names.
+/// `pg_stat_statements` it is instead the first version with the current column names.
 const OLDEST_VERSIONS: &[(&str, &str)] = &[
     ("amcheck", "1.0"),
     ("aws_commons", "1.0"),
@@ -24,7 +24,8 @@ const OLDEST_VERSIONS: &[(&str, &str)] = &[
     ("postgres_fdw", "1.0"),
 ];
 
-/// Returns all versions of an extension in ascending order, each paired with the version in `built` that implements it.
+/// Returns all accepted versions of an extension in ascending order, each paired with the version that implements it.
+/// `built` lists the versions that Redoubt implements.
 pub(super) fn all_versions(extension: &str, built: &[&str]) -> Vec<(String, String)> {
     let minor = |version: &str| version.strip_prefix("1.")?.parse::<u32>().ok();
     let mut next =

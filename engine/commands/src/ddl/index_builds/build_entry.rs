@@ -60,8 +60,8 @@ impl BuildEntry {
         Self::new(key, &places, first, (true, false))
     }
 
-    /// Returns the TID and payload of each index entry that this represents. `is_list` says whether
-    /// [`BuildEntry::posting_list`] created it.
+    /// Returns the TID and payload of each index entry that this sort entry stands for. `is_list` says whether it is a
+    /// posting list, created by [`BuildEntry::posting_list`].
     pub(crate) fn entries(&self, is_list: bool) -> impl Iterator<Item = (Tid, &[u8])> {
         let (places, payload) = self.payload().split_at(if is_list { self.payload().len() } else { 0 });
         let tid = |&[a, b, c, d, e, f]: &[u8; 6]| {

@@ -58,7 +58,7 @@ pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResu
     fill_index(tx, table, index, FillMode::AllEntries)
 }
 
-/// Adds the entries that `fill` selects to an index, which may already have some. See [`build_index`].
+/// Adds entries to an index that may already have some. `fill` selects which entries to add. See [`build_index`].
 pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
     tx.run_as_table_owner(table, || redoubt_buffer::blocking(|| add_index_entries(tx, table, index, fill)))
 }
@@ -406,7 +406,7 @@ pub(crate) enum FillMode {
 struct BuildScanStats {
     /// The number of live rows.
     live_rows: u64,
-    /// Whether the versions in some HOT chain have different keys.
+    /// Whether the row versions in some HOT chain have different index keys.
     has_broken_hot_chain: bool,
 }
 

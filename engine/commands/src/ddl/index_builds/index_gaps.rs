@@ -7,8 +7,8 @@ use redoubt_error::PgResult;
 use redoubt_plan::metadata::{IndexForm, IndexInfo};
 use redoubt_statement::transaction::Transaction;
 
-/// Inserts the entries missing from a B-tree that has concurrent writers. Returns the number of entries that it should
-/// have, or the TID of a row with a duplicate key.
+/// Inserts the entries missing from a B-tree that has concurrent writers. Returns the total number of entries that the
+/// index should have, or the TID of a row with a duplicate key.
 pub(crate) fn insert_missing_entries(
     tx: Transaction<'_>,
     heap: &Heap,

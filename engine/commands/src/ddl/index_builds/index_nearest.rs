@@ -92,7 +92,7 @@ pub(crate) fn fill_vector_index(
     Ok(entries)
 }
 
-/// Removes the nodes that no longer have rows from the HNSW graphs of a table that has just been vacuumed.
+/// Removes the graph nodes whose rows no longer exist from the HNSW indexes of a table that has just been vacuumed.
 pub(crate) fn vacuum_hnsw_graphs(tx: Transaction<'_>, table: Oid, memory_bytes: usize) -> PgResult<()> {
     let indexes = tx.run_as_table_owner(table, || {
         let scope = StatementScope::current(tx)?;

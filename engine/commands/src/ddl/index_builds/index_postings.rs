@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 /// The maximum stored size of the rows that one thread processes in a batch.
 const MAX_BYTES_PER_TASK: usize = 2 << 20;
-/// The approximate ratio of the memory used by a row's values and keys to its stored size.
+/// The approximate ratio between the memory that a row's values and GIN keys occupy and the row's stored size.
 const MEMORY_EXPANSION_FACTOR: usize = 16;
 
-/// A buffer of rows, in TID order, whose keys have not been extracted yet.
+/// Builds a GIN index's posting lists. It buffers rows, in TID order, until their keys are extracted.
 pub(crate) struct PostingListBuilder {
     classes: Arc<[&'static dyn GinClass]>,
     workers: WorkerCount,
@@ -33,7 +33,7 @@ impl PostingListBuilder {
         Self { classes, workers, rows: Vec::new(), buffered_bytes: 0, limit_bytes }
     }
 
-    /// Adds a row, and flushes if the buffer is full. Returns the number of entries flushed.
+    /// Buffers a row, and flushes the buffer into the sort if it is full. Returns the number of index entries flushed.
     pub(crate) fn add(
         &mut self,
         row: Tid,
@@ -47,7 +47,7 @@ impl PostingListBuilder {
     }
 
     /// Extracts the buffered rows' keys, adds them to the sort, and returns the number of entries. Each thread
-    /// processes consecutive rows, so the posting lists of a key do not overlap.
+    /// processes consecutive rows, so different threads' posting lists for a key cover disjoint TID ranges.
     pub(crate) fn flush(&mut self, sort: &mut ExternalSort<BuildEntry>) -> PgResult<usize> {
         let tasks = self.rows.chunks(self.rows.len().div_ceil(self.workers.0 + 1).max(1));
         let mut entries = 0;

@@ -84,7 +84,7 @@ impl IndexKeyBuilder {
         encode_key(index, ctx.env, column_values(index, evaluator.as_ref(), row), out)
     }
 
-    /// Encodes the payload stored with the most recently computed key.
+    /// Encodes the index payload of the row whose key was computed most recently.
     pub(crate) fn encode_payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
         let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
         encode_payload(&self.index, values, key, out)

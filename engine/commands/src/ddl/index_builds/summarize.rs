@@ -48,7 +48,7 @@ pub fn summarize_ranges(tx: Transaction<'_>, index: &Index, block: Option<u32>) 
     Ok(ranges.len())
 }
 
-/// Drops the summary of the range containing `block`.
+/// Drops the BRIN summary of the block range containing `block`.
 ///
 /// # Errors
 /// Fails if locking the table or updating the index fails.
@@ -56,7 +56,8 @@ pub fn desummarize_range(tx: Transaction<'_>, index: &Index, block: u32) -> PgRe
     lock_and_open_brin(tx, index)?.map_or(Ok(()), |brin| brin.desummarize(&brin.range_for_block(block)))
 }
 
-/// Locks the index's table and opens the index. Returns `None` if it was dropped in the meantime or is not valid.
+/// Locks the index's table and opens the index. Returns `None` if the index was dropped in the meantime or is not
+/// valid.
 fn lock_and_open_brin(tx: Transaction<'_>, index: &Index) -> PgResult<Option<Brin>> {
     let tag = LockTag::Relation { database: index.database, relation: index.table };
     tx.txn().lock(tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;

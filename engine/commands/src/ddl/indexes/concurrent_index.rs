@@ -184,8 +184,7 @@ fn reindex_all_concurrently(
     Ok(())
 }
 
-/// Returns the indexes of a table that can be rebuilt concurrently without being named explicitly, and warns about the
-/// others.
+/// Returns the indexes that a concurrent reindex of a whole table can rebuild, and warns about the others.
 fn filter_reindexable(tx: Transaction<'_>, indexes: &[Oid]) -> PgResult<Vec<Oid>> {
     let (scope, mut chosen) = (StatementScope::current(tx)?, Vec::new());
     for oid in indexes {

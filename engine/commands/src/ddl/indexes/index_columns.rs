@@ -36,7 +36,8 @@ pub(crate) struct IndexColumns {
     pub predicate: Option<Arc<str>>,
 }
 
-/// The source of a key column: a table column, or an expression as canonical text with attribute number 0.
+/// The source of a key column: either a table column, or an expression, which has attribute number 0 and is stored as
+/// canonical text.
 struct KeySource {
     name: Arc<str>,
     attnum: i16,
@@ -247,8 +248,8 @@ impl IndexColumns {
     }
 }
 
-/// Returns the element cast to `text`, if it is a `citext` and the operator class accepts `text`. PostgreSQL needs no
-/// cast, because it stores both types the same way.
+/// Returns the index element with a cast to `text` added, if it is a `citext` and the operator class accepts `text`.
+/// PostgreSQL needs no cast, because it stores both types the same way.
 fn cast_citext_to_text(
     scope: &StatementScope<'_>,
     method: &IndexMethod,

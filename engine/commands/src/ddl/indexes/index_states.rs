@@ -25,8 +25,8 @@ use std::sync::Arc;
 #[derive(Clone, Copy)]
 pub(crate) enum ConcurrentOperation<'a> {
     Create,
-    /// Rebuilds the given index: builds a new one, swaps the storage of the two, and drops the new one, which then has
-    /// the old storage.
+    /// Rebuilds the given index: builds a new index, swaps the storage of the two, and drops the new index, which by
+    /// then has the old storage.
     Replace(&'a Index),
     Drop,
 }
@@ -36,7 +36,8 @@ pub(crate) enum ConcurrentOperation<'a> {
 enum IndexState {
     /// The index is ignored.
     Dead,
-    /// An update of the index's columns cannot be heap-only (HOT). A new index starts in this state.
+    /// The index gets no entries yet, but it already prevents heap-only (HOT) updates of its columns. A new index
+    /// starts in this state.
     Live,
     /// Writers insert entries into the index.
     Ready,
@@ -47,7 +48,7 @@ enum IndexState {
 #[derive(Clone, Copy)]
 enum Step<'a> {
     RaiseState(IndexState),
-    /// Lowers the index's state to this one, unless a failed command has already left it lower.
+    /// Moves the index back to this state, unless a failed command has already left it in an earlier one.
     LowerState(IndexState),
     /// Commits, then waits for the transactions that are writing to the table.
     WaitForWriters,
@@ -133,8 +134,8 @@ impl SessionTableLock {
         Ok(SessionTableLock { engine, backend, table: table.oid, tag })
     }
 
-    /// Runs all steps of an operation on one of the table's indexes, and leaves the last transaction open. As in
-    /// PostgreSQL, a failure leaves an invalid index behind.
+    /// Runs all steps of a CONCURRENTLY operation on one of the table's indexes, and leaves the last transaction open.
+    /// As in PostgreSQL, a failure leaves an invalid index behind.
     pub(crate) fn run(
         &self,
         steps: &mut dyn TransactionSteps,

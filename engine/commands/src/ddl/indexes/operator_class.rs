@@ -60,8 +60,8 @@ pub(crate) fn find_class_or_family(
         .map(|oid| ObjectAddress::new(catalog, oid))
 }
 
-/// Checks that a B-tree operator class can be used for keys. A user-defined class must have its type's built-in order
-/// or, if `may_be_reversed`, the reverse.
+/// Checks that a B-tree operator class can be used for keys. A user-defined class must sort in its type's built-in
+/// order or, if `may_be_reversed`, in the reverse of that order.
 pub(crate) fn check_usable_for_keys(
     scope: &StatementScope<'_>,
     class: &PgOpclass,
@@ -283,8 +283,8 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
     Ok(())
 }
 
-/// Whether a hash operator class has a different equality operator from the one that GROUP BY uses for its type. Such a
-/// class is used only by indexes and partition keys, which call its functions.
+/// Whether a hash operator class has a different equality operator from the one that GROUP BY uses for its type. Only
+/// indexes and partition keys use such a class, by calling its functions.
 fn has_non_default_equality(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
     let (catalog, input) = (scope.catalog(), class.opcintype);
     let (own, grouping) =

@@ -148,7 +148,8 @@ fn reindex_each_table(
     Ok(())
 }
 
-/// Returns the tables to reindex in a schema or in the database, after checking that the user owns it.
+/// Returns the tables to reindex in a schema or in the database, after checking that the user owns that schema or
+/// database.
 pub(crate) fn tables_to_reindex(
     tx: Transaction<'_>,
     kind: ReindexKind,
@@ -183,8 +184,8 @@ pub(crate) fn tables_to_reindex(
     Ok(classes.into_iter().map(|class| class.oid).collect())
 }
 
-/// Returns the lock mode for reindexing a table. A system catalog's indexes keep their storage, so queries need not be
-/// blocked.
+/// Returns the lock mode for reindexing a table. A system catalog's indexes are rebuilt without replacing their
+/// storage, so queries on a catalog need not be blocked.
 fn reindex_lock_mode(table: Oid) -> LockMode {
     if is_system_relation(table) { LockMode::Share } else { LockMode::AccessExclusive }
 }

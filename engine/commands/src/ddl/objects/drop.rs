@@ -66,7 +66,7 @@ pub(crate) fn drop_and_report(
     crate::ddl::columns::reshape::convert_row_values_after_drop(scope.tx, &dropped.objects)
 }
 
-/// Runs a drop, and fails if it included a table or index that a query of this session is still using.
+/// Drops objects, and fails if they included a table or index that a query of this session is still using.
 pub(crate) fn drop_checking_not_in_use(
     scope: &StatementScope<'_>,
     drop: impl FnOnce(Ddl<'_>) -> PgResult<DropResult>,

@@ -62,7 +62,7 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
 }
 
 /// Checks that the current role owns a child table that ALTER TABLE reaches through its parent. The check is skipped if
-/// `Leniency::AlterOthersChildren` allows it.
+/// `Leniency::AlterOthersChildren` permits altering children that other roles own.
 pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if !tx.rejects_leniency(Leniency::AlterOthersChildren) {
         return Ok(());

@@ -17,8 +17,8 @@ use redoubt_sql::tree::{
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
 
-/// Converts an object type's name to an `ObjectType`, for the types that statements can also name. Most names match the
-/// command tags.
+/// Converts an object type's name to an `ObjectType`, for the object types that DDL statements can also refer to. Most
+/// of these names are the same as in the command tags.
 fn parse_object_type(kind: &str) -> PgResult<ObjectType> {
     use ObjectType::*;
     const TYPES_NAMED_BY_TAG: &[ObjectType] = &[

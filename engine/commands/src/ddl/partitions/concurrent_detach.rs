@@ -138,7 +138,7 @@ fn mark_detach_pending(tx: Transaction<'_>, parent: &Relation, table: &Relation)
 }
 
 /// Adds a CHECK constraint equivalent to the partition's bound, because older snapshots still read the table as a
-/// partition. A hash bound refers to the parent, so it is omitted.
+/// partition. None is added for a hash bound, since its condition would refer to the parent table.
 fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let env = canonical_env(&scope);

@@ -36,7 +36,7 @@ pub(crate) struct NewPartition<'c> {
 /// Finds and locks the partitioned table named in a PARTITION OF clause.
 ///
 /// # Errors
-/// `42809` if the table is not partitioned, or if only one of it and the partition is temporary.
+/// `42809` if the table is not partitioned, or if the table is temporary and the partition is not, or vice versa.
 pub(crate) fn lock_partitioned_table(
     tx: Transaction<'_>,
     name: &ObjectName,

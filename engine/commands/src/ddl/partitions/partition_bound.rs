@@ -293,7 +293,8 @@ fn bound_value_position(raw: &ast::PartitionBound, at: usize, upper: bool) -> Op
     list.get(at).map(ast::Expr::location)
 }
 
-/// Checks that every modulus is a factor of the next larger one, so that remainders can be compared.
+/// Checks that every hash partition's modulus is a factor of the next larger modulus, so that remainders can be
+/// compared.
 fn check_modulus(others: &Partitions, modulus: i32) -> PgResult<()> {
     let mut known: Vec<(i32, &str)> = others
         .tables

@@ -1,5 +1,6 @@
-//! Foreign keys on partitioned tables. Each partition has its own constraint, which is a child of the table's
-//! (PostgreSQL's `addFkRecurseReferencing`, `CloneFkReferencing` and `tryAttachPartitionForeignKey`).
+//! Foreign keys on partitioned tables. Each partition has its own constraint, which is a child of the partitioned
+//! table's constraint (PostgreSQL's `addFkRecurseReferencing`, `CloneFkReferencing` and
+//! `tryAttachPartitionForeignKey`).
 //!
 //! Rows are checked by their partition's constraint. The action triggers that fire when a referenced row is removed
 //! belong only to the partitioned table's constraint.
@@ -228,7 +229,7 @@ fn is_attachable(own: &PgConstraint, key: &PgConstraint) -> bool {
         && (own.condeferrable, own.condeferred) == (key.condeferrable, key.condeferred)
 }
 
-/// Makes a partition's foreign key a child of the partitioned table's.
+/// Makes a partition's foreign key a child of the partitioned table's foreign key.
 fn set_parent_constraint(ddl: &Ddl<'_>, table: Oid, own: Oid, parent: Oid) -> PgResult<()> {
     ddl.change_constraint(own, |row| {
         (row.conparentid, row.conislocal, row.coninhcount) = (parent, false, 1);

@@ -1,5 +1,5 @@
-//! Indexes on partitioned tables. Each partition has its own index, which is a child of the table's (PostgreSQL's
-//! `DefineIndex` and `AttachPartitionEnsureIndexes`).
+//! Indexes on partitioned tables. Each partition has its own index, which is a child of the partitioned table's index
+//! (PostgreSQL's `DefineIndex` and `AttachPartitionEnsureIndexes`).
 
 use crate::ddl::columns::new_column::CollectedConstraints;
 use crate::ddl::columns::recreate::{clone_constraint_definition, clone_index_definition, synthetic_name};
@@ -23,7 +23,7 @@ use redoubt_txn::LockMode;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
-/// Ensures that a partition has an index for each of its parent's, attaching a matching one or creating it.
+/// Ensures that a partition has an index for each index of its parent, by attaching a matching one or creating it.
 pub(crate) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Relation) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let indexes = scope.catalog().relation_indexes(&*scope.relation(parent.oid)?)?;
@@ -68,8 +68,8 @@ pub(crate) fn fill_new_index(
     Ok(())
 }
 
-/// Creates or attaches a partition's child index for one index of its parent. If `is_new` says that the parent's index
-/// is being created, an existing invalid index may be attached as well.
+/// Creates or attaches a partition's child index for one index of its parent. If `is_new` is set, the parent's index is
+/// being created, and an existing invalid index may be attached as well.
 pub(crate) fn inherit_index(
     tx: Transaction<'_>,
     partition: Oid,
@@ -144,7 +144,8 @@ pub(crate) fn inherit_index(
     set_parent_index(tx, made, parent.oid)
 }
 
-/// Makes a partition's index, and the constraint that it enforces, a child of the partitioned table's.
+/// Makes a partition's index, and the constraint that it enforces, children of the partitioned table's index and
+/// constraint.
 pub(crate) fn set_parent_index(tx: Transaction<'_>, index: Oid, parent: Oid) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.search_path);

@@ -1,5 +1,5 @@
-//! Row triggers on partitioned tables. Each partition has its own clone, which is a child of the table's trigger
-//! (PostgreSQL's `CreateTriggerFiringOn`, `CloneRowTriggersToPartition` and `DropClonedTriggersFromPartition`).
+//! Row triggers on partitioned tables. Each partition has its own clone, which is a child of the partitioned table's
+//! trigger (PostgreSQL's `CreateTriggerFiringOn`, `CloneRowTriggersToPartition` and `DropClonedTriggersFromPartition`).
 
 use crate::ddl::objects::drop::to_catalog_behavior;
 use crate::ddl::tables::alter_table::load_relation;
@@ -83,7 +83,7 @@ fn inherit_trigger(
     propagate_trigger(tx, &table, &own)
 }
 
-/// Calls `change` for each clone of a trigger, at all partition levels.
+/// Calls `change` for each copy of a trigger on the table's partitions, at all levels.
 pub(crate) fn for_each_clone(
     tx: Transaction<'_>,
     table: Oid,

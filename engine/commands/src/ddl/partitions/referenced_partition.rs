@@ -1,7 +1,7 @@
 //! Foreign keys that reference partitioned tables.
 //!
-//! Referencing rows are checked against the whole table. For each referenced partition, the key has a child constraint
-//! on the referencing table, whose triggers fire when a row of that partition is removed.
+//! Referencing rows are checked against the whole partitioned table. For each referenced partition, the foreign key has
+//! a child constraint on the referencing table. That constraint's triggers fire when a row of the partition is removed.
 
 use super::partition_foreign_key::{clone_foreign_key, foreign_key_definition, map_attnums};
 use crate::ddl::constraints::foreign_key::{format_key, referencing_keys_query};
@@ -24,8 +24,8 @@ pub(crate) fn add_referenced_partitions(tx: Transaction<'_>, constraint: Oid) ->
     add_child_constraints(tx, constraint, None)
 }
 
-/// Creates a child constraint for each referenced partition. Their names are derived from `name`, or else from the
-/// constraint's name.
+/// Creates a foreign key's child constraint for each partition of the referenced table. Their names are derived from
+/// `name`, or else from the foreign key's name.
 fn add_child_constraints(tx: Transaction<'_>, constraint: Oid, name: Option<&str>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let key = scope.catalog().constraint_by_oid(constraint)?;
@@ -98,7 +98,7 @@ pub(crate) fn detach_referencing_keys(tx: Transaction<'_>, partition: &Relation)
     Ok(())
 }
 
-/// Fails if a row of a partition is referenced through its parent. Locks the referencing tables.
+/// Fails if a foreign key to the partitioned table references a row of this partition. Locks the referencing tables.
 pub(crate) fn check_not_referenced(
     tx: Transaction<'_>,
     partition: &Relation,
@@ -131,7 +131,8 @@ fn referencing_keys(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Ve
     Ddl::new(scope.store(), &scope.search_path).referencing_foreign_keys(table.oid)
 }
 
-/// Drops a child constraint and its descendants, but not the foreign key that it belongs to.
+/// Drops a foreign key's child constraint for a referenced partition, and that constraint's descendants. The foreign
+/// key itself is kept.
 pub(crate) fn drop_child_constraint(ddl: &Ddl<'_>, part: Oid) -> PgResult<()> {
     let address = ObjectAddress::new(class::CONSTRAINT, part);
     ddl.delete_dependencies(address, Some(DependencyKind::Internal), None)?;

@@ -94,7 +94,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     Ok(())
 }
 
-/// Returns the ACL after applying the change. The grantor is the role that will own the objects.
+/// Returns the default ACL after applying the change. The grantor is the role that will own the future objects.
 fn updated_default_acl(
     old: &Acl,
     role: Oid,

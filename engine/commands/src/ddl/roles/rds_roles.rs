@@ -18,7 +18,8 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 
-/// The predefined roles granted to `rds_superuser`, as far as they exist in the cluster's version.
+/// The predefined roles granted to `rds_superuser`. Those that do not exist in the cluster's PostgreSQL version are
+/// skipped.
 const RDS_SUPERUSER_MEMBERSHIPS: [&str; 8] = [
     "pg_checkpoint",
     "pg_create_subscription",
@@ -30,8 +31,8 @@ const RDS_SUPERUSER_MEMBERSHIPS: [&str; 8] = [
     "pg_write_all_data",
 ];
 
-/// Creates the missing RDS roles that an administrator's statement refers to. A new cluster has none of them, so that
-/// its dumps match PostgreSQL's and scripts can create their own.
+/// Creates the missing RDS roles that an administrator's statement refers to. A new cluster has no RDS roles, so that
+/// its dumps match PostgreSQL's and scripts can create roles with those names themselves.
 pub fn create_missing_rds_roles(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<()> {
     for role in referenced_role_names(statement).into_iter().filter_map(RdsRole::from_name) {
         tx.ensure_transaction()?;
@@ -151,7 +152,7 @@ pub(super) fn may_grant_as_owner(
     })
 }
 
-/// Returns the names of the roles that a statement grants, or grants privileges or ownership to.
+/// Returns the names of the roles that a statement either grants or gives privileges or ownership to.
 fn referenced_role_names(statement: &UtilityStatement) -> Vec<&str> {
     use UtilityStatement as U;
     match statement {

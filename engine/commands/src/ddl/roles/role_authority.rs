@@ -48,8 +48,8 @@ pub(crate) fn check_may_alter(
     })
 }
 
-/// Checks that the current role has CREATEROLE and the ADMIN option on `role`, in versions that have this rule. The RDS
-/// restrictions apply in all versions.
+/// Checks that the current role has CREATEROLE and the ADMIN option on `role`, in the PostgreSQL versions that require
+/// both. The RDS restrictions apply in all versions.
 pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
     super::rds_roles::check_may_change_role(scope, role, verb)?;
     if !Behavior::MembershipsByGrantor.is_on() {
@@ -68,7 +68,7 @@ pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb
     ))
 }
 
-/// Checks that only a superuser operates on a superuser role.
+/// Checks that, if `role` is a superuser, the current user is one too.
 pub(crate) fn check_superuser_target(
     scope: &StatementScope<'_>,
     role: &PgAuthid,

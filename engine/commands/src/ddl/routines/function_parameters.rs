@@ -19,7 +19,8 @@ use std::sync::Arc;
 pub(crate) struct Parameters {
     /// The types of the input parameters.
     pub input_types: Vec<Oid>,
-    /// The types of all parameters. Like `modes` and `names`, it is set only if `pg_proc` needs it.
+    /// The types of all parameters, including output ones. Like `modes` and `names`, it is `None` if the `pg_proc`
+    /// column should be NULL.
     pub all_types: Option<Vec<Oid>>,
     pub modes: Option<Vec<char>>,
     pub names: Option<Vec<Arc<str>>>,
@@ -226,7 +227,7 @@ impl Parameters {
     }
 }
 
-/// Checks that a parameter's name is unique among the inputs and among the outputs.
+/// Checks that no two input parameters and no two output parameters have the same name.
 fn check_name(name: &str, mode: char, names: &[Arc<str>], modes: &[char]) -> PgResult<()> {
     let is_input = |mode: char| matches!(mode, 'i' | 'v');
     let is_output = |mode: char| matches!(mode, 'o' | 't');

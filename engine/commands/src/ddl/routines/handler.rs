@@ -16,8 +16,8 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// The requirements for one of an object's support functions: the name of its purpose, its argument types, and the
-/// suffix that its symbol must have.
+/// The requirements for one of an object's support functions: a name for the function's role, its argument types, and
+/// the suffix that its C symbol must have.
 type HandlerSpec = (&'static str, &'static [Oid], &'static str);
 
 pub(crate) fn create_conversion(
@@ -191,7 +191,7 @@ pub(crate) fn create_with_dependencies<R: CatalogRow>(
     )
 }
 
-/// Resolves the function for each handler from the options. Only the first handler is optional.
+/// Resolves each handler function named in the options. Only the first handler is optional.
 fn resolve_handlers<const N: usize>(
     scope: &StatementScope<'_>,
     what: &str,

@@ -50,7 +50,7 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
     check_library_is_built_in(library, &["regress"])
 }
 
-/// Builds the error that SECURITY LABEL always returns, since label providers come from libraries.
+/// Builds the error that SECURITY LABEL always returns, because label providers require loadable libraries.
 pub fn no_label_provider_error(provider: Option<&str>) -> PgError {
     let message = match provider {
         Some(name) => format!("security label provider \"{name}\" is not loaded"),
@@ -73,8 +73,8 @@ pub(crate) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol
     Ok(())
 }
 
-/// Whether an extension's script may name this library. `refint` is excluded because its cascading differs from
-/// PostgreSQL's.
+/// Whether an extension's script may name this library. `refint` is excluded because Redoubt's version of its triggers
+/// cascades differently from PostgreSQL's.
 pub(crate) fn is_available_to_extensions(library: &str) -> bool {
     check_library_is_built_in(library, FUNCTION_LIBRARIES).is_ok()
         && check_library_is_built_in(library, &["refint"]).is_err()

@@ -297,7 +297,7 @@ fn operator_key(
     Ok(OperatorKey { namespace, name: name.symbol.clone(), left_type, right_type })
 }
 
-/// Finds the operator that a statement names together with its operand types.
+/// Finds the operator that a statement identifies by its name and operand types.
 ///
 /// # Errors
 /// `42883` if there is none, or an error from resolving the types.

@@ -178,7 +178,7 @@ fn execute_subcommand(
     }
 }
 
-/// Executes the subcommands that change a single property in the catalogs.
+/// Executes the ALTER TABLE subcommands that only change a single property in the catalogs.
 fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, only: bool) -> PgResult<()> {
     use AlterTableCommand as C;
     match command {

@@ -30,7 +30,8 @@ pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
     create_table_of_kind(tx, create, if create.partition_by.is_some() { 'p' } else { 'r' }, |_| Ok(()))
 }
 
-/// Creates a table of the given kind. `register` is called as soon as the table and its columns exist.
+/// Creates a table of the given `relkind`. `register` is called with the table's OID as soon as the table and its
+/// columns exist.
 pub(crate) fn create_table_of_kind(
     tx: Transaction<'_>,
     create: &CreateTable,
@@ -102,8 +103,9 @@ pub(crate) fn create_table_of_kind(
     add_pending_like_objects(tx, table, after)
 }
 
-/// Collects the columns, constraints and LIKE clauses that the statement lists. Returns the new columns, and the
-/// entries without a type, which give options for the columns of a partition or typed table.
+/// Collects the columns, constraints and LIKE clauses that the statement lists. Returns the new columns and,
+/// separately, the column entries that have no type. Such entries only give options for the columns of a partition or
+/// typed table.
 fn collect_elements<'c>(
     tx: Transaction<'_>,
     scope: &StatementScope<'_>,

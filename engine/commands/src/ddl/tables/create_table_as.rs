@@ -184,8 +184,8 @@ pub(crate) fn fill_from_plan(
     })
 }
 
-/// Returns the columns of a relation created from a query. The statement's column list names the first ones, and the
-/// query names the rest.
+/// Returns the columns of a relation created from a query. Their names come from the statement's column list and, for
+/// columns beyond that list, from the query.
 ///
 /// # Errors
 /// `42601` if the statement lists more names than there are columns.
@@ -204,8 +204,8 @@ pub(crate) fn new_columns(
     Ok(columns.enumerate().map(column).collect())
 }
 
-/// Rejects parameters and transition tables in a materialized view's query, because it is run again when they no longer
-/// exist.
+/// Rejects parameters and transition tables in a materialized view's query, because they no longer exist when a refresh
+/// reruns the query.
 fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: BoundParams<'_>) -> PgResult<()> {
     let (CreateTableAsSource::Query(query), [_, ..]) = (&create.source, bound.types) else { return Ok(()) };
     let (scope, select) = (StatementScope::current(tx)?, DmlStatement::Select(query.clone()));

@@ -51,8 +51,8 @@ pub(crate) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) 
     lock_listed_tables(tx, mode, |scope| scope.catalog().all_inheritors(table))
 }
 
-/// Locks the tables of an inheritance tree that `list` returns, and returns the list as it is once the locks are held.
-/// The root must come first.
+/// Locks the descendants in the inheritance tree that `list` returns, and returns the list recomputed once the locks
+/// are held. `list` must return the root first.
 pub(crate) fn lock_listed_tables(
     tx: Transaction<'_>,
     mode: LockMode,

@@ -274,8 +274,8 @@ fn sequence_options(sequence: &Relation) -> Vec<SequenceOption> {
     kinds.into_iter().map(|kind| SequenceOption { kind, pos: 0 }).collect()
 }
 
-/// Adds the copied key constraints. They come after the table's own keys, and before foreign keys, which may reference
-/// them.
+/// Adds the key constraints copied by LIKE. They are added after the table's own keys, and before foreign keys, which
+/// may reference them.
 pub(crate) fn add_like_keys(tx: Transaction<'_>, table: Oid, after: &PendingLikeObjects) -> PgResult<()> {
     for (key, text) in &after.keys {
         crate::ddl::constraints::add_constraint::add_constraint(tx, table, key, false)

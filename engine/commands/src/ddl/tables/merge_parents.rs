@@ -183,8 +183,8 @@ fn merge_inherited_column(
     Ok(())
 }
 
-/// Merges one of the table's own columns with an inherited column of the same name. `positions` are its position as
-/// written and its final position.
+/// Merges one of the table's own columns with an inherited column of the same name. `positions` has the column's
+/// position in the statement and its final position in the table.
 fn merge_local_column(
     scope: &StatementScope<'_>,
     merged: &mut MergedColumn,

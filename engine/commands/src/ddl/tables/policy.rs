@@ -63,7 +63,7 @@ pub(crate) fn rename_policy(tx: Transaction<'_>, target: &ObjectRef, name: &str)
         .update_by_oid::<PgPolicy>(POLICY_OID, oid, |row| row.polname = name.into())
 }
 
-/// Finds the policy that a statement names together with its table.
+/// Finds the policy that a statement identifies by its name and its table's name.
 pub(crate) fn find_policy(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
     let table = scope.require_relation_by_name(table_name(target)?)?;
     Ok(ObjectAddress::new(class::POLICY, find_policy_by_name(&table, target)?.oid))

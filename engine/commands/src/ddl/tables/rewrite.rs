@@ -29,7 +29,7 @@ pub(crate) enum RewriteVersions {
     /// older snapshots. Deleted rows are skipped because converting them could fail or have side effects.
     Latest,
     /// The rewrite copies all row versions that any snapshot may see, with their visibility information. Used for
-    /// commands that need no rewrite in PostgreSQL.
+    /// commands that PostgreSQL executes without a rewrite, so that older snapshots still see their rows.
     All,
 }
 
@@ -96,8 +96,8 @@ fn with_constant_tableoid(mut expr: Expr, table: Oid) -> Expr {
     expr
 }
 
-/// Rewrites a table by passing every row through `change`. Rows are read with the first descriptor and written with the
-/// second.
+/// Rewrites a table by passing every row through `change`. Rows are read with the first descriptor in `descs` and
+/// written with the second.
 pub(crate) fn rewrite_rows(
     tx: Transaction<'_>,
     table: Oid,

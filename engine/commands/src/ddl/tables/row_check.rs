@@ -23,8 +23,8 @@ pub(crate) fn query_with_latest_snapshot(
     run_with_latest_snapshot(tx, &|_| parse_internal_query(text), limit)
 }
 
-/// Calls a function with arguments of exactly its declared types. Its name is formatted and resolved under one
-/// snapshot, because the schema's owner could give that name to another function at any time.
+/// Calls a function with arguments of exactly its declared types. The function's name is formatted and resolved under
+/// one snapshot, because the schema's owner could give that name to another function at any time.
 pub(crate) fn call_function(tx: Transaction<'_>, function: Oid, arguments: &str) -> PgResult<()> {
     let call = |scope: &StatementScope<'_>| {
         let row: PgProc = scope.catalog().row_by_oid(function)?;
@@ -34,7 +34,7 @@ pub(crate) fn call_function(tx: Transaction<'_>, function: Oid, arguments: &str)
     run_with_latest_snapshot(tx, &call, 1).map(drop)
 }
 
-/// Whether a stored condition is false for any current row of a FROM item.
+/// Whether a condition, given in its stored form, is false for any current row of the FROM item `from`.
 pub(crate) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) -> PgResult<bool> {
     let mut dml = parse_internal_query(&format!("SELECT 1 FROM {from}"))?;
     if let DmlStatement::Select(query) = &mut dml

@@ -92,8 +92,8 @@ pub(crate) fn check_domain_with_stored_row_type(
     }
 }
 
-/// Locks the types that contain `table`'s row type. This waits for open transactions that have used them in a new
-/// column or type, and blocks further such uses.
+/// Locks the types that contain `table`'s row type. This waits for open transactions that have used those types in a
+/// new column or type, and blocks further such uses.
 pub(crate) fn lock_row_types(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     loop {
         let mut any_new = false;

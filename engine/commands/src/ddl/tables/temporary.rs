@@ -1,4 +1,4 @@
-//! Drops and truncates temporary objects: for ON COMMIT, for DISCARD TEMP, and after a crash.
+//! Drops and truncates temporary objects for ON COMMIT and DISCARD TEMP, and cleans up those left behind by a crash.
 
 use super::truncate::{referencing_tables, truncate_storage};
 use crate::ddl::objects::drop::drop_checking_not_in_use;

@@ -186,7 +186,7 @@ pub(crate) fn trigger_function(
     Ok(row)
 }
 
-/// Finds the trigger that a statement names together with its table.
+/// Finds the trigger that a statement identifies by its name and its table's name.
 pub(crate) fn find_trigger(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<ObjectAddress> {
     let of = target.parent.as_ref().ok_or_else(|| PgError::internal("a trigger is named with its table"))?;
     let table = scope.require_relation_by_name(of)?;

@@ -128,7 +128,7 @@ fn check_truncatable(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
     check_storage_not_in_use(tx, table, "TRUNCATE")
 }
 
-/// Adds a table's descendants to the list to truncate. The privilege on the parent is sufficient.
+/// Adds a table's descendants to the list of tables to truncate. The TRUNCATE privilege on the parent is sufficient.
 fn add_descendants(
     tx: Transaction<'_>,
     table: &Relation,
@@ -252,8 +252,8 @@ pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement:
     tx.check_no_pending_events(table, statement)
 }
 
-/// Checks that a relation is not in use before its storage is replaced or dropped. Unlike in [`check_not_in_use`],
-/// queries run by routines and commands count as uses.
+/// Checks that a relation is not in use before its storage is replaced or dropped. Stricter than [`check_not_in_use`]:
+/// unfinished queries run by routines and commands also count as using the relation.
 pub(crate) fn check_storage_not_in_use(
     tx: Transaction<'_>,
     relation: &Relation,

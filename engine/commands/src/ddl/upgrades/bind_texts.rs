@@ -46,8 +46,8 @@ pub fn bind_sql_definitions(tx: Transaction<'_>, first_oid: Oid) -> PgResult<boo
     Ok(binder.has_bound_all.get())
 }
 
-/// Records the missing dependencies on functions, operators, types and collations, so that they cannot be dropped while
-/// a stored tree refers to them.
+/// Records a definition's missing dependencies on functions, operators, types and collations, so that those objects
+/// cannot be dropped while its stored tree refers to them.
 pub(crate) fn add_dependencies(
     ddl: &Ddl<'_>,
     holder: ObjectAddress,
@@ -87,15 +87,16 @@ enum LegacySearchPath {
     PgCatalogAndRelationSchema,
 }
 
-/// Whether an error is caused by the definition rather than by the server. Most error classes count, because a domain
-/// constant runs checks that may raise any error.
+/// Whether an error is caused by the definition being analyzed rather than by the server. Most error classes count,
+/// because a constant of a domain type runs the domain's checks, which may raise any error.
 fn is_definition_error(error: &PgError) -> bool {
     !error.is_transient()
         && !matches!(error.class(), ErrorClass::ObjectNotInPrerequisiteState | ErrorClass::InternalError)
 }
 
 impl Binder<'_> {
-    /// Calls `bind` if the definition exists and is SQL text. `table` is the table that it belongs to, or 0.
+    /// Calls `bind` if the definition exists and is still SQL text rather than an analyzed tree. `table` is the table
+    /// that the definition belongs to, or 0.
     fn bind_if_sql(
         &self,
         holder: (Oid, Oid),
@@ -379,7 +380,8 @@ impl SqlDefinition<'_> {
         self.bind_expressions(Some(&table_shape(&*self.binder.scope.relation(table)?)))
     }
 
-    /// Analyzes the definition's expressions against `shape` and returns their stored form.
+    /// Analyzes the definition's expressions, resolving columns in the table described by `shape`, and returns their
+    /// stored form.
     fn bind_expressions(&self, shape: Option<&TableShape>) -> PgResult<Arc<str>> {
         let read = |sql: &Arc<str>| {
             self.analyze_with(|context| {

@@ -34,8 +34,8 @@ use std::sync::Arc;
 
 const SEARCH_PATH: &[Oid] = &[PG_CATALOG];
 
-/// The catalogs that contain definitions. Each entry has the catalog, the object class of its first column, and the
-/// column with the table's OID.
+/// The catalogs that contain definitions such as expressions and queries. Each entry has the catalog's OID, the object
+/// class that its first column refers to, and the name of the column that holds the owning table's OID.
 const DEFINITION_CATALOGS: &[(Oid, Oid, Option<&str>)] = &[
     (class::PROC, class::PROC, None),
     (class::TYPE, class::TYPE, None),
@@ -91,8 +91,8 @@ pub fn upgrade_database(tx: Transaction<'_>, upgrade: &MajorUpgrade) -> PgResult
     Ok(blockers)
 }
 
-/// Reports the functions whose SET clause names a parameter that no longer exists or cannot be reset. They could not be
-/// called after the upgrade.
+/// Reports the functions whose SET clause names a parameter that no longer exists or cannot be reset. Calls to such
+/// functions would fail after the upgrade.
 fn blockers_from_removed_settings(scope: &StatementScope<'_>) -> PgResult<Vec<String>> {
     let mut blockers = Vec::new();
     for row in scope.catalog().scan::<PgProc>()? {
@@ -120,13 +120,14 @@ struct DefinitionRow {
     table: Oid,
 }
 
-/// A summary of a catalog row's definitions, for comparing them before and after the upgrade.
+/// A summary of the definitions, such as expressions and queries, in a catalog row. Used to compare them before and
+/// after a major upgrade.
 #[derive(Default)]
 struct DefinitionSummary {
     /// The catalog row, with its definitions deparsed to SQL.
     deparsed_row: Vec<Datum>,
     references: BTreeSet<ObjectAddress>,
-    /// The columns that the definitions read from relations that the upgrade changes.
+    /// The columns that the definitions read, limited to the relations that the upgrade changes.
     changed_relation_columns: BTreeSet<(Oid, Arc<str>)>,
     /// A view's columns and their types.
     view_columns: Vec<(Arc<str>, Oid)>,
@@ -295,7 +296,7 @@ impl DefinitionRow {
 }
 
 impl DefinitionSummary {
-    /// Describes how `now` differs from this summary, or returns `None` if it does not.
+    /// Describes how the newer summary `now` differs from this one, or returns `None` if it does not.
     fn describe_difference(
         &self,
         now: &Self,

@@ -1,4 +1,4 @@
-//! Applies each [`Migration`] to one database. All steps are idempotent.
+//! Applies each storage format [`Migration`] to one database. All steps are idempotent.
 
 use redoubt_analyze::stored;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
@@ -37,7 +37,8 @@ pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<b
     }
 }
 
-/// Returns the indexes whose keys a migration changes, as pairs of table OID and index OID.
+/// Returns the indexes whose key encoding is changed by a storage format migration, as pairs of table OID and index
+/// OID.
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
@@ -57,10 +58,10 @@ pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<V
     Ok(found)
 }
 
-/// Rebuilds an index whose keys a migration changes. See [`outdated_indexes`].
+/// Rebuilds an index whose key encoding is changed by a storage format migration. See [`outdated_indexes`].
 ///
 /// # Errors
-/// `23505` if its old keys allowed duplicates to be inserted.
+/// `23505` if the old keys allowed duplicates to be inserted.
 pub fn rebuild_outdated_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
     tx.lock_relation(&StatementScope::current(tx)?, table, LockMode::AccessExclusive)?;
     crate::ddl::tables::rewrite::rebuild_index(tx, table, index)
@@ -90,8 +91,8 @@ fn record_view_column_origins(tx: Transaction<'_>) -> PgResult<()> {
     Ok(())
 }
 
-/// Gives hash partition keys on `jsonb` an operator class with the old hash function, which dumps preserve. Rows are
-/// not moved, because their new partition might not exist or might reject them.
+/// Gives hash partition keys on `jsonb` an operator class that uses the old hash function; dumps preserve that class.
+/// Rows are not rehashed and moved, because their new partition might not exist or might reject them.
 fn keep_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
     let tables = StatementScope::current(tx)?.catalog().scan::<PgPartitionedTable>()?;
     tables

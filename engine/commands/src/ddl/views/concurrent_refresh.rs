@@ -36,7 +36,7 @@ pub(super) struct RefreshDiff {
     new_rows: TupleStore,
     /// The view's rows to delete, sorted by TID.
     entries_to_delete: DigestSort,
-    /// The entries of the `new_rows` that must be inserted, sorted by row number.
+    /// The digests of the rows in `new_rows` that must be inserted, sorted by row number.
     entries_to_insert: DigestSort,
 }
 
@@ -217,8 +217,8 @@ fn duplicate_row_error(scope: &StatementScope<'_>, view: &Relation, row: &[Datum
     Ok(PgError::new(code::CARDINALITY_VIOLATION, message).detail(format!("Row: {text}")))
 }
 
-/// Whether the transaction's snapshot sees the materialized view's latest rows. If it returns false, the snapshot sees
-/// no rows at all.
+/// Whether the transaction's snapshot sees the materialized view's latest rows. `false` means that the snapshot sees no
+/// rows at all.
 ///
 /// # Errors
 /// `40001` if the snapshot sees the rows from before another transaction's refresh. After this refresh it would see a
@@ -294,7 +294,7 @@ impl Sortable for RowDigest {
     }
 }
 
-/// An external sort of entries, with its comparison function.
+/// An external sort of row digests, with its comparison function.
 struct DigestSort {
     entries: ExternalSort<RowDigest>,
     order: fn(&RowDigest, &RowDigest) -> PgResult<Ordering>,

@@ -168,7 +168,8 @@ fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: boo
         .hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."))
 }
 
-/// Refreshes a view by deleting obsolete rows and inserting new ones, so that readers are not blocked.
+/// Refreshes a materialized view by deleting obsolete rows and inserting new ones, so that queries on it are not
+/// blocked.
 fn refresh_concurrently(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     // The query's functions may read the view, so leave it unchanged until the query has finished.
     let new_rows = NewRows::from_query(tx, view, &plan_view_query(tx, view)?)?;

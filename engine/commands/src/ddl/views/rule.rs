@@ -201,8 +201,8 @@ fn check_result_list(
     columns.next().map_or(Ok(()), |_| Err(invalid_definition_error(format!("{whole} has too few entries"))))
 }
 
-/// Handles an ON SELECT rule. Older dumps create a view that is part of a dependency cycle as a table first, and then
-/// add this rule.
+/// Handles an ON SELECT rule, which turns a table into a view. If a view is part of a dependency cycle, older dumps
+/// first create it as a table and then add such a rule.
 fn define_view(
     scope: &StatementScope<'_>,
     create: &CreateRule,

@@ -208,7 +208,8 @@ fn recursive_query(create: &CreateView) -> PgResult<Box<redoubt_sql::tree::Query
     Ok(query)
 }
 
-/// Returns the view's columns. The statement's column list names the first ones, and the query names the rest.
+/// Returns the view's columns. Their names come from the statement's column list and, for columns beyond that list,
+/// from the query.
 fn view_columns(scope: &StatementScope<'_>, create: &CreateView, query: &Query) -> PgResult<Vec<NewColumn>> {
     let shown: Vec<&TargetEntry> = query.target_list.iter().filter(|entry| !entry.junk).collect();
     if create.columns.len() > shown.len() {

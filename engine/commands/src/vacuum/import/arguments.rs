@@ -137,7 +137,7 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// Warns that an argument is ignored, and records that one was skipped.
+    /// Warns that an argument is ignored, records that not all arguments were accepted, and returns `None`.
     pub(super) fn ignore_with_warning<T>(&self, reason: PgError) -> Option<T> {
         self.tx.notice(reason.with_severity(Severity::Warning));
         self.has_ignored_argument.set(true);

@@ -83,7 +83,7 @@ impl HashedGroups {
         }
     }
 
-    /// Creates the empty hash tables and returns their number.
+    /// Creates the empty hash tables, one per hashed grouping set, and returns their number.
     pub(super) fn start(&mut self, x: &Exec<'_>) -> usize {
         let node = aggregation_plan(x, self.id);
         let sets = node.sets.as_ref().map_or(1, |sets| sets.hashed_sets.len());
@@ -92,7 +92,7 @@ impl HashedGroups {
         sets
     }
 
-    /// Ends the input phase, after all rows have been added.
+    /// Ends the input phase of the hash aggregation, after all rows have been added.
     pub(super) fn finish_input(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
         if let Some(spilled) = &mut self.spill {
             spilled.finish_pass()?;

@@ -24,16 +24,17 @@ pub(crate) struct RollupState {
     progress: Option<RollupProgress>,
 }
 
-/// The state of one pass over the grouping sets, which are computed in phases, one per sort order.
+/// The progress of one run of a grouping sets aggregation. The sets are computed in phases, one per sort order.
 struct RollupProgress {
     phase: usize,
-    /// The sorted input of this phase. `None` in the first phase.
+    /// The sorted input of the current phase (one pass over the input in one sort order). `None` in the first phase,
+    /// which reads the child directly.
     current_input: Option<PhaseInput>,
-    /// The sort that collects the input of the next phase.
+    /// The sort that collects the input of the next phase, which is the pass over the input in the next sort order.
     next_phase_input: Option<PhaseInput>,
     hashed_groups: HashedGroups,
-    /// The groups that are currently being aggregated, at most one for each grouping set of this phase, starting with
-    /// the set that has the fewest keys.
+    /// The groups that are currently being aggregated, at most one for each grouping set of the current sorted pass,
+    /// starting with the set that has the fewest keys.
     open_groups: Vec<OpenGroup>,
     /// A row that has been read but not yet added to any group, with the number of leading keys it shares with the
     /// previous row.
@@ -116,7 +117,8 @@ impl RollupProgress {
         rows.sort.finish(&mut |a, b| compare_rows(x, keys, a, b))
     }
 
-    /// Loads the phase's next row into the input's slots, and passes it on to the next phase. Returns false at the end.
+    /// Loads the next input row of the current phase (one sorted pass over the input) into the input's slots, and adds
+    /// it to the sort for the next phase. Returns false at the end.
     fn fetch<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -192,7 +194,8 @@ impl RollupProgress {
 }
 
 impl PhaseInput {
-    /// Creates the sort for a phase. Returns `None` after the last phase.
+    /// Creates the sort that collects the input of a phase (one sorted pass over the input). Returns `None` if `phase`
+    /// is past the last one.
     fn for_phase(x: &Exec<'_>, node: &Aggregation, phase: usize) -> Option<PhaseInput> {
         let (keys, work) = (&grouping_sets(node).sorted_passes.get(phase)?.sort, &x.ctx.storage.work_limits);
         Some(PhaseInput {
@@ -203,7 +206,8 @@ impl PhaseInput {
 }
 
 impl OpenGroup {
-    /// Writes the group's keys and results to their slots. `order` lists the indices of its phase's keys.
+    /// Writes the group's keys and results to their slots. `order` lists the indices of the keys that the group's phase
+    /// (one sorted pass over the input) is sorted by.
     fn emit<'a>(mut self, x: &mut Exec<'a>, node: &'a Aggregation, order: &[usize]) -> PgResult<()> {
         let sets = grouping_sets(node);
         node.key_output_slots.iter().for_each(|slot| x.set(*slot, Datum::Null));

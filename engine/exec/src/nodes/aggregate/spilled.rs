@@ -8,9 +8,9 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, Slot};
 
-/// The range for the number of hash bits used in one partitioning pass.
+/// The minimum and maximum number of hash bits used in one partitioning pass.
 const PARTITION_BITS: std::ops::RangeInclusive<u32> = 2..=5;
-/// The maximum depth of recursive partitioning. By then, a batch contains only rows with equal hashes.
+/// The maximum depth of recursive partitioning. At that depth, a batch contains only rows with equal hashes.
 const MAX_DEPTH: u32 = 10;
 
 /// The spilled batches that are waiting to be aggregated, and those still being written.
@@ -55,7 +55,7 @@ impl AggregateSpill {
         })
     }
 
-    /// Whether the rows of a batch at this depth can be partitioned further.
+    /// Whether the rows of a spilled batch that has been partitioned `depth` times can be partitioned further.
     pub(super) fn can_repartition(depth: u32) -> bool {
         depth < MAX_DEPTH
     }
@@ -86,7 +86,7 @@ impl AggregateSpill {
         streams[part].append_record(&mut self.file, &self.scratch)
     }
 
-    /// Ends the current pass, and queues its batches to be read.
+    /// Ends the current pass over the input, and queues the batches that it spilled to be read.
     pub(super) fn finish_pass(&mut self) -> PgResult<()> {
         for (set_index, streams) in self.open_batches.iter_mut().enumerate() {
             for mut stream in streams.take().into_iter().flatten() {

@@ -60,7 +60,7 @@ impl JoinBatches {
         self.current_batch == 0
     }
 
-    /// Returns the table size from which doubling the batches is worth the extra write buffers.
+    /// Returns the hash table size in bytes from which doubling the number of batches is worth the extra write buffers.
     pub(super) fn min_bytes_to_split(&self) -> usize {
         self.batch_count() * 4 * BLOCK_BYTES
     }
@@ -119,7 +119,8 @@ impl JoinBatches {
         }
     }
 
-    /// Takes the current batch's inner rows, so that they can be read while the number of batches changes.
+    /// Removes and returns the current batch's inner rows, so that they can be read even if the number of batches
+    /// changes meanwhile.
     pub(super) fn take_inner_rows(&mut self) -> (RecordStream, StreamCursor) {
         (std::mem::take(&mut self.inner[self.current_batch]), StreamCursor::default())
     }

@@ -178,8 +178,8 @@ impl ColumnRange {
         Ok(())
     }
 
-    /// Sorts the values that the last equality condition allows. If earlier conditions had already allowed some (the
-    /// first `earlier_count` in the list), keeps only the values that both allow.
+    /// Sorts the values that the latest equality condition allows for the column. If earlier equality conditions had
+    /// already allowed some values (the first `earlier_count` in the list), keeps only the values that both allow.
     #[inline(never)]
     fn intersect_equal_values(&mut self, earlier_count: usize) {
         let key = |point: &Range<usize>| &self.bytes[point.clone()];

@@ -16,14 +16,16 @@ use redoubt_txn::{ReadTarget, Snapshot};
 
 /// The state of an index-only scan.
 pub(super) struct IndexOnlyState {
-    /// The slot for each index column that is needed, up to the last such column.
+    /// For each index column, up to the last one that the scan needs, the slot to fill, or `None` if the column is not
+    /// needed.
     slots: Vec<Option<Slot>>,
     /// The number of leading index columns that can be decoded from the key; see [`decodable_key_column_count`].
     decodable_key_columns: usize,
     /// The B-tree scan's generation number, which identifies the leaf page that entries currently come from.
     leaf_generation: u64,
     map_generation: u64,
-    /// The last block checked and whether it is all-visible. Valid only for the current leaf.
+    /// The last heap block checked and whether it is all-visible. Applies only while the scan is on the current index
+    /// leaf page.
     last_block: Option<(u32, bool)>,
     visibility_map_pin: VisibilityMapPin,
     /// The number of rows that had to be fetched from the heap.
@@ -48,7 +50,7 @@ impl IndexOnlyState {
         })
     }
 
-    /// Sets which of the scan's columns are returned from now on.
+    /// Sets which of the scan's columns are filled from index entries from now on.
     pub(super) fn set_columns(&mut self, node: &IndexScan, columns: &[(i16, Slot)]) {
         self.slots = index_column_slots(node, columns).expect("the index has all the scan's columns");
     }

@@ -141,7 +141,7 @@ impl KeyRanges {
     }
 }
 
-/// Appends a range, reusing an old one if possible, for the caller to set.
+/// Appends a key range and returns it for the caller to fill in. Reuses a previously allocated one if possible.
 #[inline]
 fn push_range<'r>(all: &'r mut Vec<KeyRange>, remaining: &mut Range<usize>) -> &'r mut KeyRange {
     if all.len() == remaining.end {
@@ -157,7 +157,7 @@ fn prefix_at<'p>(prefixes: &'p [u8], ends: &[usize], at: usize) -> &'p [u8] {
         [at.checked_sub(1).map_or(0, |before| ends[before])..ends.get(at).copied().unwrap_or(prefixes.len())]
 }
 
-/// Returns the hash codes that satisfy all of the conditions.
+/// Returns the hash codes to look up in a hash index: those that satisfy all of the conditions.
 fn hash_codes<'a>(
     x: &mut Exec<'a>,
     functions: &[(Oid, SupportFunction)],

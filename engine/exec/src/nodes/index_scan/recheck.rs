@@ -59,8 +59,9 @@ impl RecheckMode {
     }
 }
 
-/// Fails if an exact search returned a row that fails its conditions. Also sets to NULL the columns that would not have
-/// been decoded, so that any use of them gives a visibly wrong result.
+/// Fails if an index search that needs no recheck returned a row that fails the index conditions. Also sets to NULL the
+/// columns that would not have been decoded without this verification, so that any use of them gives a visibly wrong
+/// result.
 #[cold]
 fn verify_exact_search(
     x: &mut Exec<'_>,

@@ -8,7 +8,8 @@ use redoubt_error::PgResult;
 use redoubt_plan::metadata::IndexInfo;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 
-/// Recomputes `filter`, leaving it empty if the key ranges are exact. Clears `ranges` if no entry can match.
+/// Recomputes `filter`, the conditions that a skip scan tests on each index entry. It is left empty if the key ranges
+/// express the conditions exactly. Clears `ranges` if no entry can match.
 #[inline]
 pub(in crate::nodes) fn compute_skip_filter<'a>(
     x: &mut Exec<'a>,

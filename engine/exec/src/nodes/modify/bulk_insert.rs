@@ -50,10 +50,10 @@ pub trait RowSource {
         None
     }
 
-    /// Attributes an error to a previously read line, whose text is no longer available.
+    /// Attributes an error to a previously read line of the COPY input, whose text is no longer available.
     fn set_error_line(&mut self, line: u64);
 
-    /// Called when all rows have been stored. Later errors are not attributed to any line.
+    /// Called when all rows have been stored. Later errors are not attributed to any line of the COPY input.
     fn on_all_rows_stored(&mut self);
 }
 

@@ -30,7 +30,7 @@ struct PendingGinEntry {
 }
 
 impl GinBatch {
-    /// Returns a batch if the target has a GIN index and no trigger that runs between its rows.
+    /// Returns an empty batch if the target has a GIN index and no trigger that runs between one row and the next.
     pub(super) fn for_target(node: &ModifyTable, target: &TargetTable) -> Option<GinBatch> {
         let mut triggers = node.write_info.triggers.iter();
         let is_of_use = target.indexes.iter().any(|index| matches!(index, OpenIndex::Gin(_)))

@@ -50,7 +50,8 @@ pub(super) fn add_lookups_for_row(
     Ok(())
 }
 
-/// Adds the lookup for one key in one index. `conflict_heap` is the table, if existing rows with that key will be read.
+/// Adds the lookup of one key in one index to the prefetcher. `conflict_heap` is the table's heap, and is given only if
+/// existing rows with that key will be read.
 pub(super) fn add_lookup_for_key(
     index: &OpenIndex,
     key: &[u8],

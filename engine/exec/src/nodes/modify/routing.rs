@@ -49,7 +49,7 @@ impl ModifyTableState {
     }
 }
 
-/// Like [`ModifyTableState::route_and_insert`], with the open partitions passed in `leaves`.
+/// Like [`ModifyTableState::route_and_insert`], but takes the already opened partitions as the argument `leaves`.
 pub(super) fn route_and_insert<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,

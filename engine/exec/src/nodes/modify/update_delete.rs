@@ -25,7 +25,7 @@ use redoubt_txn::{CommandId, Isolation, LockWait, RowLockMode};
 enum FailureAction {
     /// Leave the row unchanged.
     Skip,
-    /// Retry with this version of the row, whose values are now in the slots.
+    /// Retry the change with this version of the row, whose values are now in the slots.
     Retry(Tid),
 }
 
@@ -103,8 +103,8 @@ impl ModifyTableState {
         }
     }
 
-    /// Deletes a row that an update moves to another partition. Returns `None` if the row was deleted, and otherwise
-    /// what to do with it.
+    /// Deletes a row that an update moves to another partition. Returns `None` if the row was deleted. Otherwise
+    /// returns how to proceed, such as retrying with a newer version.
     fn delete_moving_row<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -429,8 +429,8 @@ pub(super) fn update_lock_mode(node: &ModifyTable, assigned: &[(i16, Slot)]) -> 
     if assigns_key { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
 }
 
-/// Checks a row that the current transaction has already changed. Succeeds if the current command changed it, through
-/// another joined row, so that the caller skips it. Fails if a later command changed it.
+/// Checks a row that the current transaction has already changed. Succeeds if the current command itself changed it,
+/// because the row had several join partners; the caller then skips the row. Fails if a later command changed it.
 pub(super) fn check_self_modified(node: &ModifyTable, cmax: CommandId, command: CommandId) -> PgResult<()> {
     if cmax == command {
         return Ok(());

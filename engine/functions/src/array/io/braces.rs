@@ -6,7 +6,8 @@ use crate::text::is_c_space;
 use redoubt_error::{PgError, PgResult};
 use redoubt_version::Behavior;
 
-/// The byte range of one element in the parser's `element_texts` buffer, up to its last significant character.
+/// The byte range of one array element in the parser's `element_texts` buffer, excluding trailing whitespace that is
+/// not part of the element.
 #[derive(Default)]
 pub(super) struct ElementSpan {
     pub(super) start: usize,

@@ -2,17 +2,18 @@
 
 use super::Release;
 
-/// Languages that have additional letters. ICU's rules for the language give the position of those letters.
+/// The languages whose alphabets have additional letters. The sort position of those letters is taken from ICU's rules
+/// for the language.
 const LANGUAGES_WITH_EXTRA_LETTERS: [&str; 30] = [
     "az", "be", "br", "cs", "cy", "da", "dsb", "es", "et", "fa", "fi", "fil", "ha", "hr", "hsb", "hu", "ig",
     "is", "kk", "lt", "lv", "no", "pl", "ro", "se", "sl", "sq", "sv", "tr", "uk",
 ];
 
-/// The properties that determine a locale's sort order. They are the same for most locales.
+/// The properties of a locale's language that determine its sort order. Most locales have the same values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Language {
     pub(super) release: Release,
-    /// The language whose alphabet the locale uses, or `und` for the default one.
+    /// The code of the language whose alphabet the locale uses, or `und` (undetermined) for the default alphabet.
     pub(super) alphabet: &'static str,
     /// Whether the accents of a Latin word are compared from the last to the first.
     pub(super) has_backward_accents: bool,

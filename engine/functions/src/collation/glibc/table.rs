@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 use smallvec::{SmallVec, smallvec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Punctuation and symbols in the order of glibc before 2.28.
+/// The punctuation and symbol characters, in the order in which glibc sorts them before version 2.28.
 const PUNCTUATION_BEFORE_2_28: &str =
     "´`^¨~÷×<=>¬|¦°µ _¯\u{AD}-,;:!¡?¿/.·¸'‘’\"“”«»()[]{}§¶©®™@¤¢$£¥₠₡₢₣₤₥₦₧₨₩₪₫€₭₮₯*\\&#%+±←→↑↓";
 /// The punctuation characters that have one-byte weights since glibc 2.28, which sorts punctuation by code point.
@@ -25,7 +25,7 @@ const UNKNOWN_WEIGHT_2_26: u8 = 0x5E;
 const CONTROL_WEIGHT_2_26: u8 = 0x5F;
 /// The lowest byte value in a letter's weight.
 const MIN_WEIGHT_BYTE: u8 = 2;
-/// A placeholder for the case weight of letters that have only a first-level weight.
+/// A placeholder for the case weight of letters that have a weight only on the first level of a sort key.
 const NO_CASE_WEIGHT: u8 = 1;
 
 /// A collation element's weight on the fourth level, which is compared after letters, accents and case.
@@ -33,11 +33,13 @@ const NO_CASE_WEIGHT: u8 = 1;
 pub(super) enum FourthLevelWeight {
     #[default]
     None,
-    /// The weight of a letter that its letter, accent and case weights identify uniquely.
+    /// The default fourth-level weight, for a letter that its letter, accent and case weights already identify
+    /// uniquely.
     Common,
-    /// The weight of a letter that its letter, accent and case weights do not identify uniquely.
+    /// The fourth-level weight that distinguishes a letter from others with the same letter, accent and case weights.
     Variant,
-    /// A weight that sorts below the common weight of letters, such as that of a punctuation character.
+    /// A fourth-level weight that sorts below the default weight of letters, such as the weight of a punctuation
+    /// character.
     BelowCommon(SmallVec<[u8; 8]>),
 }
 
@@ -45,13 +47,13 @@ pub(super) enum FourthLevelWeight {
 #[derive(Clone, Default)]
 pub(super) struct Element {
     pub letter_weights: SmallVec<[u8; 8]>,
-    /// The ranks of the element's accents; 0 means no accent.
+    /// The sort ranks of the collation element's accents; 0 means no accent.
     pub accent_ranks: SmallVec<[u16; 4]>,
     pub case_weights: SmallVec<[u8; 8]>,
     pub fourth_level: FourthLevelWeight,
-    /// Whether the element's accents are compared from the end of the string.
+    /// Whether the collation element's accents are compared starting from the end of the string.
     pub has_backward_accents: bool,
-    /// Whether the element can be reconstructed from its weights.
+    /// Whether the collation element's text can be reconstructed from its sort key weights.
     pub is_decodable: bool,
     /// Whether the element can be followed by more characters of a contraction (several characters that sort as a
     /// unit).
@@ -68,9 +70,9 @@ pub(crate) struct WeightTable {
     element_index_by_char: Vec<u32>,
     /// The index in `elements` of each contraction: two or three characters that sort as a unit.
     contractions: FxHashMap<Box<str>, u32>,
-    /// The length of a letter's weight, by its first byte.
+    /// The length in bytes of a letter's encoded weight, indexed by the weight's first byte.
     weight_len_by_first_byte: [u8; 256],
-    /// The letters that can be recovered from a sort key, by first-level weight and case weight.
+    /// The letters that can be recovered from a sort key, keyed by their first-level (letter) weight and case weight.
     decodable_letters: FxHashMap<(u32, u8), char>,
     punctuation: Vec<char>,
 }
@@ -158,7 +160,8 @@ impl WeightTable {
         BTreeSet::from_iter(weighed.iter().flat_map(letters_of)).into_iter().map(number).collect()
     }
 
-    /// Adds an element to the table. Single characters must be added before contractions, and in code point order.
+    /// Adds a collation element to the table. Single characters must be added in code point order, and before any
+    /// contractions (sequences of characters that sort as a unit).
     fn add_element(
         &mut self,
         text: &str,
@@ -258,13 +261,15 @@ impl WeightTable {
         })
     }
 
-    /// Returns the element index and byte length of the longest contraction at the start of `text`.
+    /// Finds the longest contraction (a sequence of characters that sorts as a unit) at the start of `text`. Returns
+    /// its index among the collation elements and its length in bytes.
     fn longest_contraction(&self, text: &str) -> Option<(usize, usize)> {
         let ends = text.char_indices().skip(1).take(2).map(|(at, c)| at + c.len_utf8());
         ends.filter_map(|end| Some((*self.contractions.get(&text[..end])? as usize, end))).last()
     }
 
-    /// Decodes one letter, consuming its weights from the first and third levels of a key.
+    /// Decodes one letter from a sort key, consuming its weights from the first level (`letters`) and the third level
+    /// (`cases`).
     pub(super) fn read_letter(
         &self,
         letters: &mut &[u8],
@@ -280,7 +285,7 @@ impl WeightTable {
             .copied()
     }
 
-    /// Returns the punctuation character that has this one-byte fourth-level weight.
+    /// Returns the punctuation character that has this one-byte weight on the fourth level of a sort key.
     pub(super) fn punctuation_for_weight(&self, weight: u8) -> Option<char> {
         self.punctuation.get(usize::from(weight.checked_sub(FIRST_PUNCTUATION_WEIGHT)?)).copied()
     }
@@ -294,7 +299,7 @@ fn ranked_weight(class: u8, rank: u16) -> SmallVec<[u8; 8]> {
     smallvec![class, 1 + (rank / 255) as u8, 1 + (rank % 255) as u8]
 }
 
-/// Computes the weights of all of a language's elements.
+/// Computes the sort weights of all of a language's collation elements.
 fn compute_element_weights(language: Language) -> Vec<(String, Weights)> {
     let (weigher, mut known) = (
         WeightCalculator::new(language),
@@ -362,7 +367,7 @@ fn chars_in_class(class: &str) -> Vec<char> {
     }
 }
 
-/// Builds a single-level order in which characters sort as listed.
+/// Returns weights that sort the characters in the order in which they are listed. Only first-level weights are used.
 fn weights_in_listed_order(characters: impl IntoIterator<Item = char>) -> Vec<(String, Weights)> {
     let mut positions = BTreeMap::new();
     for (at, c) in (0_u32..).zip(characters) {

@@ -1,4 +1,4 @@
-//! The weights of single characters, derived from ICU's sort keys for them.
+//! The glibc sort weights of single characters, derived from ICU's sort keys for those characters.
 
 use super::{COMMON_WEIGHT, Language};
 use icu_collator::CollatorBorrowed;
@@ -10,10 +10,11 @@ use std::sync::LazyLock;
 
 /// The Chinese characters that glibc's locales define.
 pub(super) const HAN_CHARS: RangeInclusive<char> = '\u{4E00}'..='\u{9FA5}';
-/// On the second level of ICU's keys, bytes up to this value encode runs of common weights.
+/// On the second (accent) level of ICU's sort keys, bytes up to this value encode runs of the default ("common")
+/// weight.
 const ICU_MAX_ACCENT_RUN_BYTE: u8 = 0x45;
-/// On the third level of ICU's keys, bytes up to this value encode runs of common weights. A single common weight is
-/// [`ICU_COMMON_WEIGHT`].
+/// On the third (case) level of ICU's sort keys, bytes up to this value encode runs of the default ("common") weight. A
+/// single common weight is [`ICU_COMMON_WEIGHT`].
 const ICU_MAX_CASE_RUN_BYTE: u8 = 0xC5;
 const ICU_COMMON_WEIGHT: u8 = 0x05;
 /// The accent weight of the horn diacritic before glibc 2.28. The next two constants are the weights of a letter's
@@ -26,22 +27,23 @@ const LIGATURE_WEIGHT: [u8; 2] = [0xFF, 2];
 const EXTENDER_CHARS: &str = "ːˑๆໆ々〻〱〳〵ゝーヽ";
 const LAST_SCRIPT_RANK: u8 = u8::MAX;
 
-/// A first-level weight: the rank of a script, and bytes that order the letters within it.
+/// A letter's weight on the first level of a sort key: the rank of its script, and bytes that order the letters within
+/// that script.
 pub(super) type LetterWeight = (u8, Vec<u8>);
 /// A second-level weight; empty for no accent.
 pub(super) type AccentWeight = Vec<u8>;
 
-/// An element's weights, before they are encoded as sort key bytes.
+/// A collation element's weights, before they are encoded as sort key bytes.
 #[derive(Clone, Default)]
 pub(super) struct Weights {
     pub letters: Vec<LetterWeight>,
     pub accents: Vec<AccentWeight>,
     pub cases: Vec<u8>,
-    /// A letter's second accent, which before 2.28 is compared on the fourth level.
+    /// A letter's second accent. Before glibc 2.28, it is compared on the fourth level of the sort key.
     pub second_accent: Option<AccentWeight>,
     pub has_backward_accents: bool,
-    /// Whether this is a Latin letter that the language's own rules reposition. Such a letter has no fourth-level
-    /// weight.
+    /// Whether this is a Latin letter that the language's own rules move to a different place in the alphabet. Such a
+    /// letter has no fourth-level weight.
     pub is_tailored: bool,
 }
 
@@ -50,9 +52,10 @@ pub(super) struct WeightCalculator {
     language: Language,
     language_collator: CollatorBorrowed<'static>,
     root_collator: CollatorBorrowed<'static>,
-    /// The first-level keys of the ASCII digits and letters.
+    /// The first-level (letter) weights that ICU's sort keys give to the ASCII digits and letters.
     ascii_keys: Vec<Vec<u8>>,
-    /// The first-level keys of `a` and of the first letters of Greek, Cyrillic and Georgian, in ICU's root order.
+    /// The first-level sort weights of the first letter of the Latin, Greek, Cyrillic and Georgian scripts, under ICU's
+    /// language-neutral (root) collation.
     script_start_keys: [Vec<u8>; 4],
     upper_case_weight: u8,
 }
@@ -164,8 +167,8 @@ impl WeightCalculator {
         first_level_key(&self.language_collator, text)
     }
 
-    /// Returns the rank of a letter's script. Since 2.28, digits have rank 0, Latin 2, Greek 3 and Cyrillic 4. ICU puts
-    /// a language's own script first, but glibc does not.
+    /// Returns the position of a letter's script in the sort order. Since glibc 2.28, digits have rank 0, Latin 2,
+    /// Greek 3 and Cyrillic 4. ICU puts a language's own script first, but glibc does not.
     fn script_rank(&self, text: &str) -> u8 {
         self.script_rank_from_key(text, &first_level_key(&self.root_collator, text))
     }
@@ -180,8 +183,8 @@ impl WeightCalculator {
         }
     }
 
-    /// Returns the weights of a character's decomposition, unless the language treats the character as a separate
-    /// letter.
+    /// Returns the sort weights of a character, taken from the characters that it decomposes into (NFKD). If the
+    /// language treats the character as a separate letter, it is not decomposed.
     fn decomposed_weights(&self, text: &str) -> Weights {
         let parts = DecomposingNormalizerBorrowed::new_nfkd().normalize(text);
         let mut whole = self.undecomposed_weights(text);
@@ -247,8 +250,8 @@ impl WeightCalculator {
         Weights { letters, accents, cases, ..Weights::default() }
     }
 
-    /// Splits a first-level key into the keys of ASCII letters, as for `æ`. A key that cannot be split this way is
-    /// returned whole.
+    /// Splits a character's first-level sort weights into those of the ASCII letters that it sorts as, such as `a` and
+    /// `e` for `æ`. A key that cannot be split this way is returned whole.
     fn split_into_ascii_keys<'k>(&self, key: &'k [u8]) -> Vec<&'k [u8]> {
         let (mut letters, mut rest) = (Vec::new(), key);
         while !rest.is_empty() {
@@ -266,8 +269,8 @@ impl WeightCalculator {
         second
     }
 
-    /// Returns an element's weights before glibc 2.28, when each letter had one weight per level and some letters
-    /// sorted in different positions.
+    /// Returns a collation element's weights under glibc versions before 2.28. In those, each letter had one weight per
+    /// level, and some letters sorted in different positions.
     fn weights_before_2_28(&self, text: &str, first: char) -> Weights {
         let case = if first.is_uppercase() { self.upper_case_weight } else { COMMON_WEIGHT };
         let after = |other: &str| {

@@ -63,7 +63,7 @@ impl Decoder<'_> {
         seen::ZONE
     }
 
-    /// Decodes a month name. An earlier number that was assumed to be the month may become the day.
+    /// Decodes a month name. If an earlier number was taken to be the month, it may be reinterpreted as the day.
     fn apply_month_name(&mut self, month: i32) -> u32 {
         let was_day = self.seen_fields & seen::MONTH != 0
             && !self.has_text_month

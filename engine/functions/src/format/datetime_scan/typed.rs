@@ -6,7 +6,7 @@ use crate::format::picture::{Field, Piece, parse_datetime_picture_cached};
 use crate::{CallContext, Datum, Env, TimeTz, datetime::date, datetime::timestamp};
 use redoubt_error::{PgError, PgResult, code};
 
-/// Whether a picture contains date, time and zone fields.
+/// Which kinds of field a `to_timestamp`-style format string contains: date, time and time zone.
 #[derive(Clone, Copy, Default)]
 struct PictureComponents {
     has_date: bool,
@@ -92,7 +92,7 @@ pub(crate) fn has_zone(picture: &str) -> PgResult<bool> {
     parse_datetime_picture_cached(picture).map(|pieces| PictureComponents::from_pieces(&pieces).has_zone)
 }
 
-/// Checks that, outside quotes, a picture uses only the separators that the SQL standard allows.
+/// Checks that a format string uses only the separators that the SQL standard allows, except inside quotes.
 fn check_separators(picture: &str) -> PgResult<()> {
     for piece in parse_datetime_picture_cached(&strip_quoted_text(picture))?.iter() {
         let (Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c)) = piece else { continue };

@@ -60,7 +60,7 @@ impl ParsedFields {
     }
 }
 
-/// Returns the zone offset in seconds east of UTC, if the text has a zone.
+/// Returns the parsed time zone's offset in seconds east of UTC, or `None` if the input has no zone.
 pub(super) fn zone_offset_east(read: &ParsedFields, civil: &CivilTime, text: &str) -> PgResult<Option<i32>> {
     const MAX_OFFSET_HOURS: i32 = 15;
     if read.zone_sign == 0 {

@@ -17,7 +17,7 @@ pub struct Converter {
 enum ConversionMethod {
     DirectMapping(fn(u32) -> Option<u32>),
     ViaUnicode,
-    /// Converts to MULE_INTERNAL by way of the given encoding.
+    /// Converts to the given encoding first, and from there to MULE_INTERNAL.
     ToMule(Encoding),
     FromMule(Encoding),
 }
@@ -99,8 +99,8 @@ impl Converter {
         Ok(own)
     }
 
-    /// Converts one non-ASCII character, or a pair that has a single code in the destination encoding, and appends the
-    /// result. `text` is a scratch buffer.
+    /// Converts one non-ASCII character, or two characters that share a single code in the destination encoding, and
+    /// appends the result. `text` is a scratch buffer.
     fn convert_non_ascii(&self, own: &[u8], text: &mut String, out: &mut Vec<u8>) -> Option<()> {
         let code = match self.method {
             ConversionMethod::DirectMapping(recode) => recode(bytes_to_code(own))?,
@@ -120,8 +120,8 @@ impl Converter {
     }
 }
 
-/// Converts one character (or a pair with a single code) by way of Unicode. Returns `None`, and writes nothing, if it
-/// has no equivalent.
+/// Converts one character by way of Unicode, or two characters if the destination encoding has a single code for the
+/// pair. Returns `None`, and writes nothing, if there is no equivalent.
 fn convert_via_unicode(
     (from, to): (Encoding, Encoding),
     own: &[u8],

@@ -7,7 +7,8 @@
 use super::Encoding;
 use std::sync::LazyLock;
 
-/// The rows of the second plane of JIS X 0213, in the order in which Shift JIS has them after the first plane.
+/// The row numbers of JIS X 0213's second plane, in the order in which Shift JIS encodes them. They follow the rows of
+/// the first plane.
 const SECOND_PLANE_ROWS: [u8; 26] =
     [1, 8, 3, 4, 5, 12, 13, 14, 15, 78, 79, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94];
 /// The number of rows in a plane of the JIS X 0213 character set, and also of cells in a row.
@@ -36,7 +37,8 @@ const MULE_CHARACTER_SETS: [(&str, CodeRange); 10] = [
     ("EUC_JP", [0x8FA1A1, 0x8FFEFE, 0x94A1A1]),
 ];
 
-/// Returns the encoding whose codes MULE_INTERNAL uses for the characters of `encoding`.
+/// Returns the encoding whose character codes MULE_INTERNAL uses to represent the characters of `encoding`. For
+/// example, it represents WIN1251 characters by their KOI8R codes.
 pub(super) fn mule_base_encoding(encoding: Encoding) -> Option<Encoding> {
     match encoding.name() {
         "ISO_8859_5" | "WIN1251" | "WIN866" => Encoding::from_name("KOI8R"),
@@ -61,7 +63,8 @@ pub(super) fn from_mule(base: Encoding, code: u32) -> Option<u32> {
     }
 }
 
-/// Converts a valid EUC code to Shift JIS, which has two rows for each first byte.
+/// Converts a valid EUC character code to Shift JIS. In Shift JIS, each first byte covers two rows of the JIS character
+/// table.
 pub(super) fn euc_to_shift_jis(code: u32) -> Option<u32> {
     let (row, cell) = match code.to_be_bytes() {
         [_, 0, 0x8E, kana] => return Some(kana.into()),

@@ -22,10 +22,11 @@ pub(super) struct EncodingInfo {
 pub(super) enum TableSource {
     /// The bytes are treated as UTF-8, without conversion.
     Unconverted,
-    /// A part of ISO 8859, by its WHATWG label. 0x80 to 0x9F are control characters.
+    /// One of the ISO 8859 encodings, identified by its label in the WHATWG Encoding Standard. 0x80 to 0x9F are control
+    /// characters.
     Iso8859(&'static str),
-    /// The table of the WHATWG encoding with this label. Control characters and private use characters are left out,
-    /// except in GB18030.
+    /// The code table that the WHATWG Encoding Standard defines under this label. Control characters and private use
+    /// characters are left out, except in GB18030.
     Whatwg(&'static str, &'static WhatwgDifferences),
     /// The table of the Japanese character set JIS X 0213.
     Jis2004(&'static WhatwgDifferences),
@@ -44,22 +45,25 @@ pub(super) enum ByteStructure {
     Euc,
     /// A non-ASCII character is two bytes as in `Euc`, or 0x8E followed by one byte, or 0x8F followed by two.
     EucJp,
-    /// A non-ASCII character is two bytes, except that a half-width kana has one.
+    /// A non-ASCII character is two bytes, except for half-width kana, which are one byte each.
     ShiftJis,
     /// A non-ASCII character is any two bytes.
     DoubleByte,
     /// A non-ASCII character is two bytes, or four of which the second and the last are digits.
     Gb18030,
-    /// The first byte determines the length, and the other bytes are non-ASCII.
+    /// The byte structure of MULE_INTERNAL: a character's first byte determines its length, and its other bytes are
+    /// non-ASCII.
     Mule,
     Utf8,
 }
 
-/// The differences between PostgreSQL's table and the WHATWG one. A code is a character's bytes as a big-endian number.
+/// The differences between PostgreSQL's table for an encoding and the table in the WHATWG Encoding Standard. A code is
+/// a character's bytes as a big-endian number.
 pub(super) struct WhatwgDifferences {
     byte_structure: ByteStructure,
     unassigned_codes: &'static [RangeInclusive<u32>],
-    /// Ranges of codes that are mapped differently, each with the character of its first code.
+    /// Ranges of codes that are mapped differently than in the WHATWG encoding. Each range comes with the character
+    /// that its first code maps to.
     remapped_codes: &'static [(RangeInclusive<u32>, char)],
     /// Overrides that apply only to encoding: each is a range of characters and the code of its first character. Those
     /// codes may decode to other characters.
@@ -113,8 +117,8 @@ const GBK: WhatwgDifferences = WhatwgDifferences {
     remapped_codes: &[],
     encode_overrides: &[('€'..='€', 0x80)],
 };
-/// How PostgreSQL's EUC_JP differs from the WHATWG table. IBM's 106 additions from 0x8FF3F3 on are not in the WHATWG
-/// table, and so are not supported.
+/// How PostgreSQL's EUC_JP differs from the table in the WHATWG Encoding Standard. The 106 characters that IBM added,
+/// with codes from 0x8FF3F3 up, are not in the WHATWG table, and so are not supported.
 const EUC_JP: WhatwgDifferences = WhatwgDifferences {
     byte_structure: ByteStructure::EucJp,
     unassigned_codes: &[0xF9A1..=0xFCFE, 0x8FA2B7..=0x8FA2B7],
@@ -219,7 +223,8 @@ const SHIFT_JIS_2004: WhatwgDifferences = WhatwgDifferences {
 const INVALID_BYTE_PAIR: [u8; 2] = [0x8D, b' '];
 /// The number of GB18030's four-byte codes that map to the Basic Multilingual Plane.
 const GB18030_BMP_CODE_COUNT: u32 = 39_420;
-/// The index of GB18030's four-byte code for U+10000. The supplementary planes follow without a gap.
+/// The index, among GB18030's four-byte codes, of the code for U+10000. The codes of all higher characters follow it
+/// without a gap.
 const GB18030_FIRST_SUPPLEMENTARY: u32 = 189_000;
 
 const fn encoding_info(
@@ -415,7 +420,8 @@ impl CodeTable {
         Some(())
     }
 
-    /// Returns the code for the start of a text, and the number of the text's bytes that it encodes.
+    /// Returns this encoding's code for the first character of a text (or for its first two, if they share one code),
+    /// and how many bytes of the text the code stands for.
     pub(super) fn code_for_prefix(&self, text: &str) -> Option<(u32, usize)> {
         if let Some((code, pair)) = self.two_char_codes.iter().find(|(_, pair)| text.starts_with(*pair)) {
             return Some((*code, pair.len()));

@@ -38,11 +38,14 @@ impl CharSet {
 pub enum CtypeRules {
     /// Only ASCII characters are letters: the locales `C` and `POSIX`.
     Ascii,
-    /// `C.UTF-8`: case mapping converts each character to one character, regardless of its neighbours.
+    /// The locale `C.UTF-8`: case mapping converts each character to exactly one character, regardless of its
+    /// neighbours.
     Unicode,
-    /// The provider `builtin`'s `C.UTF-8`: only 0 to 9 are digits, and symbols are punctuation.
+    /// The `C.UTF-8` locale of the `builtin` collation provider: only 0 to 9 are digits, and symbols count as
+    /// punctuation.
     BuiltinPosix,
-    /// The provider `builtin`'s `PG_UNICODE_FAST`, which uses Unicode's standard classes.
+    /// The `PG_UNICODE_FAST` locale of the `builtin` collation provider, which uses Unicode's standard character
+    /// classes.
     BuiltinStandard,
 }
 
@@ -122,7 +125,7 @@ impl CtypeRules {
         c.is_ascii_alphanumeric() || self != CtypeRules::Ascii && contains(set.class_for(self), c)
     }
 
-    /// Returns the characters of a class that may have another case.
+    /// Returns the characters in a class that may have a different upper or lower case form.
     pub(crate) fn cased_chars_in_class(self, class: &ClassUnicode) -> Vec<char> {
         if self == CtypeRules::Ascii {
             return class.iter().flat_map(|range| range.start().max('A')..=range.end().min('z')).collect();
@@ -133,7 +136,8 @@ impl CtypeRules {
     }
 }
 
-/// Builds a character class from the contents of a bracket expression, limited to the supported Unicode version.
+/// Builds a character class from the contents of a bracket expression, keeping only characters that exist in the
+/// supported Unicode version.
 pub(crate) fn build_class(set: &'static str, letters: CtypeRules) -> ClassUnicode {
     if letters.is_builtin() {
         return build_class_for_version(set, BUILTIN_UNICODE_VERSION);

@@ -27,7 +27,8 @@ pub(super) fn minimal_covers(
     Ok(covers)
 }
 
-/// Returns the first and last position of the next range in which every term occurs.
+/// Finds the next range of text positions, starting at `from`, in which every term of the query occurs. Returns its
+/// first and last position.
 fn next_span(terms: &[MatchPositions], from: i32) -> Option<(i32, i32)> {
     let before = |term: &MatchPositions, limit: i32| term.positions.partition_point(|at| *at < limit);
     let last =

@@ -9,8 +9,8 @@ use std::ops::Range;
 pub(super) struct ExcerptSelector<'a> {
     tokens: &'a [HeadlineToken<'a>],
     limits: ExcerptLimits,
-    /// Prefix sums: the number of words before each token and before the end. `hits_before` does the same for query
-    /// matches.
+    /// Prefix sums: for each token, and for the end of the text, the number of words before it. The next field,
+    /// `hits_before`, counts query matches in the same way.
     words_before: Vec<usize>,
     hits_before: Vec<usize>,
 }
@@ -155,7 +155,8 @@ impl<'a> ExcerptSelector<'a> {
         self.words_before.partition_point(|before| *before < wanted).clamp(start, self.tokens.len())
     }
 
-    /// Returns the index `words` words before `end`, or the start of the text.
+    /// Returns the token index that lies `words` words before the token `end`, or 0 if the text has too few words
+    /// before it.
     fn skip_words_backward(&self, end: usize, words: usize) -> usize {
         self.words_before[..=end]
             .partition_point(|before| before + words <= self.words_before[end])

@@ -56,7 +56,8 @@ pub(super) struct Affixes {
     pub suffixes: FxHashMap<String, Vec<Affix>>,
     pub compound_flags: FxHashMap<AffixFlag, CompoundPositions>,
     notation: FlagNotation,
-    /// The flag sets defined by AF lines, by number. The first entry means no flags.
+    /// The sets of affix flags that Hunspell's `AF` (alias) lines define, indexed by alias number. The first entry
+    /// means no flags.
     aliases: Vec<String>,
 }
 

@@ -1,11 +1,13 @@
-//! Hosts, URLs, e-mail addresses and file names. All are ASCII.
+//! Scanning of host names, URLs, e-mail addresses and file names for the text search parser. All of these tokens are
+//! ASCII.
 
 use super::{Kind, TokenMatch, Tokenizer};
 
 /// A scanned host name: runs of letters and digits separated by a single `.`, `-` or `_`.
 struct HostLabels {
     end: usize,
-    /// The offset after the last label that can end a host name (two or more letters after a dot), or after its port.
+    /// The end offset of the longest valid host name scanned so far, including any port. A host name must end in a dot
+    /// followed by two or more letters.
     host_end: Option<usize>,
 }
 
@@ -52,8 +54,8 @@ impl Tokenizer<'_> {
         Some(HostLabels { end, host_end })
     }
 
-    /// Scans a file path whose first `/`, `.` or `~` is at `start`, which is either the start of the token or the end
-    /// of a word.
+    /// Scans a file path. `start` is the offset of its first `/`, `.` or `~`, which either begins the token or directly
+    /// follows a word.
     pub(super) fn scan_file_path(&mut self, start: usize) -> Option<TokenMatch> {
         let (mut at, mut is_whole) = match self.byte_at(start) {
             b'/' => (start, false),

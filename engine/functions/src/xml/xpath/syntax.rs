@@ -5,7 +5,8 @@ use crate::xml::tree::Kind;
 use redoubt_error::{PgError, PgResult, code};
 
 const MAX_NESTING: usize = 200;
-/// The binary operators by increasing precedence. Unary minus binds between the last two levels.
+/// The binary operators, grouped by increasing precedence. Unary minus has a precedence between those of the last two
+/// groups.
 const OPERATORS: [&[&str]; 7] =
     [&["or"], &["and"], &["=", "!="], &["<=", "<", ">=", ">"], &["+", "-"], &["*", "div", "mod"], &["|"]];
 

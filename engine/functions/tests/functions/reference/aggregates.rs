@@ -12,7 +12,7 @@ use redoubt_functions::{
     AggState, CallContext, Datum, PlainEnv, builtin, builtin_srf, builtin_type, io, types,
 };
 
-/// The columns of a `pg_aggregate` row that a plain aggregate needs.
+/// The `pg_aggregate` columns that the test needs to run an ordinary aggregate.
 struct Aggregate {
     name: String,
     args: Vec<u32>,

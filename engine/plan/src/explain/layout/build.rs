@@ -17,13 +17,13 @@ use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
-/// The output row that an EXPLAIN line requests from one of its input lines.
+/// The output row that a node shown by EXPLAIN requests from one of its inputs.
 #[derive(Clone)]
 pub(super) struct OutputRequest {
     pub row: Vec<Expr>,
     pub requirement: RowRequirement,
-    /// For an input of a join, the columns that the query level returns. They come first in the output row, in this
-    /// order.
+    /// For an input of a join, those of its columns that the query level returns. They come first in the input's output
+    /// row, in this order.
     pub leading_columns: Option<Vec<Expr>>,
 }
 
@@ -31,8 +31,8 @@ pub(super) struct OutputRequest {
 pub(super) enum RowRequirement {
     /// The row must have exactly the requested columns, because it is stored or sent.
     Exact,
-    /// The row must have exactly the requested columns, and comes from one member table of a Merge Append. Such a
-    /// member is shown as computing its values before any sort.
+    /// The row must have exactly the requested columns, and comes from one child table of a Merge Append. EXPLAIN shows
+    /// such a child as computing its values below any sort.
     MergeAppendMember,
     /// The parent selects the columns that it needs, so a scan may return all of its columns.
     ExtraColumnsAllowed,
@@ -211,8 +211,8 @@ impl<'a> Layout<'a> {
         Ok(self.finish_line(at, vec![input]))
     }
 
-    /// Whether an Append node reads partitions. Values that are computed from their rows are shown on each partition's
-    /// line.
+    /// Whether an Append node reads partitions. EXPLAIN then shows the values that are computed from their rows on each
+    /// partition's scan.
     fn appends_partitions(&self, node: NodeId) -> bool {
         let kind = &self.plan.nodes[node.index()].kind;
         match node_range(kind) {
@@ -221,7 +221,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Returns the inheritance parents whose member tables a subtree scans, within one query level.
+    /// Returns the inheritance parents whose child tables a subtree scans, within one query level.
     fn parents_scanned_below(&self, node: NodeId, enters_groups: bool) -> Vec<usize> {
         let mut items = Vec::new();
         for child in children(&self.plan.nodes[node.index()].kind) {
@@ -287,7 +287,8 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Returns all columns of a scanned relation as the scan's output row, if the request allows extra columns.
+    /// Returns all columns of a scanned relation as the scan's output row, if `request` allows more columns than it
+    /// asks for.
     fn scanned_row(&self, kind: &NodeKind, request: &OutputRequest) -> Option<Vec<Expr>> {
         let range = kind.scanned_range().filter(|range| accepts_extra_columns(request, *range))?;
         let entry = &self.plan.ranges[range];
@@ -334,8 +335,8 @@ impl<'a> Layout<'a> {
     }
 }
 
-/// Whether substituting a subquery's `values` for its columns would make the row too large. The subquery then gets its
-/// own EXPLAIN line.
+/// Whether `row` would become too large if its references to a subquery's columns were replaced by `values`. If so,
+/// EXPLAIN shows the subquery as a node of its own.
 fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
     let mut uses = ColumnUses::new(range);
     row.iter().for_each(|expr| visit::visit(expr, 0, &mut |node, _| uses.count_reference(node)));

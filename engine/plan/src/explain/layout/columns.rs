@@ -60,8 +60,8 @@ impl Layout<'_> {
         self.columns_supplied_with_projections(node, &self.plan.nodes[node.index()].projections, columns)
     }
 
-    /// Returns the subset of `columns` that a node can supply to its parent if only these projections are applied.
-    /// Columns inside a subquery are not visible.
+    /// Returns the subset of `columns` that `node` can supply to its parent if only `projections` are applied to its
+    /// rows. Columns inside a subquery are not visible.
     pub(super) fn columns_supplied_with_projections(
         &self,
         node: NodeId,
@@ -106,7 +106,8 @@ impl Layout<'_> {
         self.computed_columns_by_slot.get(&slot).map(|(range, _)| *range)
     }
 
-    /// Returns a node's computed range-table entry, and its columns as expressions over the node's input.
+    /// Returns the synthetic range-table entry for the values that a node computes, and its columns as expressions over
+    /// the node's input.
     pub(super) fn computed_values(&self, node: NodeId) -> Option<(usize, Vec<Expr>)> {
         let range = self.computed_range(node)?;
         let RangeKind::Computed(mut values) = self.plan.ranges[range].kind.clone() else { return None };

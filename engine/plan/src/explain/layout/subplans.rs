@@ -14,13 +14,13 @@ use std::collections::{HashMap, HashSet};
 
 #[derive(Default)]
 struct NumberingState {
-    /// The subplans shown so far. A subplan that several lines call is shown at the first.
+    /// The subplans shown so far. A subplan that several nodes call is shown only under the first of them.
     shown_subplans: HashSet<SubPlanId>,
     next_param_number: usize,
 }
 
 impl Layout<'_> {
-    /// Adds all subplans and WITH queries to the statement's own lines.
+    /// Adds all subplans and WITH queries to the EXPLAIN layout, after the lines of the main statement.
     pub(super) fn add_ctes_and_subplans(&mut self) -> PgResult<()> {
         let (plan, mut progress) = (self.plan, NumberingState::default());
         for (at, cte) in plan.ctes.iter().enumerate() {

@@ -312,8 +312,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Returns the right-side expressions of a semi join whose conditions are all equalities. After deduplication on
-    /// these expressions, the right side can be inner joined.
+    /// Returns the right-side expressions of a semi join whose conditions are all equalities. If the right side is
+    /// deduplicated on these expressions, an inner join can replace the semi join.
     fn semi_join_keys(
         &self,
         quals: &[Expr],

@@ -344,7 +344,7 @@ impl LevelPlanner<'_, '_> {
         Ok(clauses)
     }
 
-    /// Adds the join clauses of one class. Returns false if two members have no equality operator.
+    /// Adds the join clauses of one equivalence class. Returns false if two of its members have no equality operator.
     fn add_class_join_clauses(
         &mut self,
         class: usize,

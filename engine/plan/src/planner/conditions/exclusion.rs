@@ -34,7 +34,7 @@ const MAX_OR_EXPANSION_DEPTH: usize = 3;
 /// The maximum number of ORs that a query may have for constraint exclusion to try combinations of their arms. With
 /// more ORs, each is expanded separately, because the number of combinations grows with the cube of the number of ORs.
 const MAX_COMBINED_ORS: usize = 4;
-/// The maximum number of conditions that are checked for contradictions with all others.
+/// The maximum number of conditions that are compared with all the others in the search for a contradiction.
 const MAX_COMPARED_CONDITIONS: usize = 16;
 
 /// A condition that is known to hold for every row.
@@ -207,7 +207,7 @@ impl LevelPlanner<'_, '_> {
         Ok(false)
     }
 
-    /// Whether a known condition cannot hold together with all these conditions.
+    /// Whether the condition `known` cannot be true together with all conditions in `wanted`.
     fn refutes(&self, known: &Expr, never_null: bool, wanted: &[Expr]) -> PgResult<bool> {
         match known {
             Expr::And(parts) => {

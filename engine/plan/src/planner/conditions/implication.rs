@@ -20,7 +20,7 @@ use std::cmp::Ordering;
 /// The maximum number of arms of an OR that is used in proofs. The effort grows quadratically with the arms.
 const MAX_OR_ARMS: usize = 16;
 
-/// Whether the predicate holds wherever all the conditions do.
+/// Whether the predicate is true for every row for which all the conditions are true.
 pub(crate) fn implies(builder: &Builder<'_>, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
     match predicate {
         Expr::And(parts) => {

@@ -28,7 +28,8 @@ impl LevelPlanner<'_, '_> {
         ors.filter_map(|or| Some((or.clone(), self.extract_restriction(base.range, &or.expr)?))).collect()
     }
 
-    /// Pushes the restrictions that ORs imply into the branches of a UNION ALL, before it is planned.
+    /// Pushes the restrictions that are implied by OR join conditions into the branches of a UNION ALL, before the
+    /// UNION ALL is planned.
     pub(crate) fn push_down_or_restrictions(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
         for (or, implied) in self.restrictions_implied_by_ors(base) {
             if is_plain_union_all(query)

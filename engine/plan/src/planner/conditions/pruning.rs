@@ -97,8 +97,8 @@ impl Builder<'_> {
         })
     }
 
-    /// Builds the run-time pruning for the scans of a table's partitions, if more values are known when they start.
-    /// `joins` are the join conditions that all the scans test.
+    /// Builds the run-time pruning for the scans of a table's partitions, if values that are unknown at planning time
+    /// can exclude more partitions. `joins` are the join conditions that all the scans test.
     pub(crate) fn runtime_pruning(
         &mut self,
         level: &Level,

@@ -41,8 +41,8 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(share * (1.0 - stats.null_fraction)))
     }
 
-    /// Estimates `constant = ANY (column)` or, without `any`, `constant <> ALL (column)`, from the most common
-    /// elements.
+    /// Estimates `constant = ANY (column)` or, if `any` is false, `constant <> ALL (column)`, from the column's most
+    /// common elements.
     pub(crate) fn membership_selectivity(&self, call: &Call, any: bool) -> PgResult<Option<f64>> {
         let column = strip_relabel(&call.args[1]);
         if self.local_relids(column).is_empty() {

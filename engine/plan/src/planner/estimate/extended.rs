@@ -238,7 +238,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Returns, for each most common combination, whether it satisfies all conditions.
+/// Returns, for each combination of values in a multi-column MCV list, whether it satisfies all conditions.
 fn mcv_matches(builder: &Builder<'_>, object: &ExtendedStats, conditions: &[&Expr]) -> PgResult<Vec<bool>> {
     let mut matches = Vec::with_capacity(object.most_common_items.len());
     for item in &object.most_common_items {

@@ -232,7 +232,8 @@ fn brin_cost(
     Ok(IndexCost { startup: total, total, selectivity: matching / ranges, correlation })
 }
 
-/// Returns the number of keys looked up in a GIN index, or `None` if the conditions exclude no rows by their keys.
+/// Returns the number of keys looked up in a GIN index, or `None` if the keys of the conditions do not narrow the
+/// search.
 fn gin_lookup_count(
     builder: &Builder<'_>,
     classes: &[&dyn GinClass],
@@ -265,8 +266,8 @@ fn index_correlation(builder: &Builder<'_>, base: &BaseRel, index: &IndexInfo) -
     Ok(if index.key_column_count > 1 { correlation * 0.75 } else { correlation })
 }
 
-/// Returns the search conditions and the number of searches for an index that searches by all its conditions at once.
-/// [`LevelPlanner::boundary_conditions`] does the same for a B-tree.
+/// Returns the search conditions and the number of searches, for an index that uses all its conditions together in each
+/// search. [`LevelPlanner::boundary_conditions`] does the same for a B-tree.
 fn all_search_conditions(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
     let lists = conditions.iter().filter_map(|condition| match &condition.test {
         IndexClauseTest::AnyOf { array, .. } => Some(element_count(array).max(1.0)),

@@ -13,7 +13,7 @@ pub(crate) struct JoinCostInputs<'c> {
     pub settings: &'c PlannerSettings,
     /// The cost of the conditions that are not join keys.
     pub qual_cost: Cost,
-    /// The match estimates, if the inner scan stops at the first match.
+    /// The estimates of how outer rows match the inner side. Set only if the inner scan stops at the first match.
     pub match_factors: Option<MatchFactors>,
     /// Whether the inner path finds its rows through an index on the join's columns.
     pub inner_uses_index: bool,
@@ -152,7 +152,8 @@ pub(crate) struct MergeJoinCostInputs {
     pub key_cost: f64,
     /// The number of row pairs with equal keys.
     pub matching_pairs: f64,
-    /// Whether one match is enough, so that inner rows need not be rescanned for equal outer rows.
+    /// Whether each outer row needs only one match, so that the merge join need not rescan inner rows for outer rows
+    /// with equal keys.
     pub skip_mark_restore: bool,
 }
 

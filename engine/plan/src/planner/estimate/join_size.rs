@@ -11,7 +11,8 @@ use redoubt_error::PgResult;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// Estimates of how the inner side matches, for semi, anti and single-match joins.
+/// Estimates of how many outer rows have a match, and how many matches each has. Used for joins that stop at the first
+/// match, such as semi and anti joins.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MatchFactors {
     /// The fraction of outer rows that have a match.
@@ -93,7 +94,7 @@ impl LevelPlanner<'_, '_> {
         Ok(matches)
     }
 
-    /// Whether a clause is an equality with a column that satisfies `is_such` on one side.
+    /// Whether a clause is an equality in which one side is a column for which `is_such` returns true.
     fn equates_column(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
         let is_column = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if is_such(var));
         match (clause.equivalence_class, clause.equality.as_ref().and(clause.operands())) {

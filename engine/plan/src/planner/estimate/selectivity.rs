@@ -23,7 +23,7 @@ const DEFAULT_RANGE_INEQ_SEL: f64 = 0.005;
 const DEFAULT_MATCH_SEL: f64 = 0.005;
 const DEFAULT_UNK_SEL: f64 = 0.005;
 const DEFAULT_NUM_DISTINCT: f64 = 200.0;
-/// How many elements of a list are looked up in the statistics.
+/// The maximum number of elements of an IN list or array that are looked up in the statistics.
 const MAX_SAMPLED_LIST_ELEMENTS: usize = 100;
 
 /// The default selectivity of a range operator, by the name of its function.
@@ -381,7 +381,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Returns the statistics of a table's column. With `of_tree`, they cover its whole inheritance tree.
+/// Returns the statistics of a table's column. If `of_tree` is true, they cover the table's whole inheritance tree.
 pub(crate) fn column_statistics(
     builder: &Builder<'_>,
     range: usize,

@@ -34,8 +34,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Determines the kind and size of a base relation. Its conditions are pushed into a subquery, or used to prune
-    /// partitions.
+    /// Determines the kind and size of a base relation. If it is a subquery, its conditions are pushed into it. If it
+    /// is partitioned, they are used to prune partitions.
     pub(crate) fn examine_base_rel(&mut self, range: usize) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let local = self.builder.local_range_indexes[range];
@@ -135,7 +135,7 @@ impl LevelPlanner<'_, '_> {
         self.builder.plan_subquery(query, &self.builder.used_columns(range), &demand)
     }
 
-    /// Relations of this level that a FROM item's expressions mention.
+    /// Returns the relations of this query level that a FROM item's expressions refer to.
     fn lateral_references(&self, local: usize) -> RelSet {
         let mut set = RelSet::new();
         let mut note = |expr: &Expr, _: usize| {

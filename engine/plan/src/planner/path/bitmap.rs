@@ -68,7 +68,8 @@ impl LevelPlanner<'_, '_> {
             .filter(move |index| index.valid && (index.is_bitmap_only() || base.allows_only_bitmap_scans()))
     }
 
-    /// Returns a bitmap scan parameterized by other relations, if the join conditions need one.
+    /// Returns a bitmap scan parameterized by other relations, if the join conditions can use indexes only through a
+    /// bitmap.
     pub(crate) fn parameterized_bitmap_path(
         &mut self,
         range: usize,

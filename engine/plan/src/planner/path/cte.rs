@@ -16,7 +16,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
 impl Builder<'_> {
-    /// Plans a subquery in FROM, of which only these columns (1-based; 0 for all) are used.
+    /// Plans a subquery in FROM. `used` lists the output columns that the enclosing query reads (1-based; 0 for all).
     pub(crate) fn plan_subquery(
         &mut self,
         mut query: Query,

@@ -22,7 +22,7 @@ use redoubt_error::PgResult;
 pub(crate) struct RequestedOutput {
     /// How many rows will be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
     pub tuple_fraction: f64,
-    /// The range-table entry of this level in the enclosing query.
+    /// The range-table entry under which the enclosing query sees this query level.
     pub range: usize,
     /// A sort order that the enclosing query can use, in terms of the columns of `range`.
     pub order: Vec<SortItem>,
@@ -67,7 +67,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Returns the leading keys of an order that the subquery at `range` can compute.
+    /// Returns the leading keys of a sort order that the subquery at range-table index `range` can compute.
     pub(crate) fn computable_keys(&self, order: &[PathKey], range: usize) -> PgResult<Vec<SortItem>> {
         let own = RelSet::single(range);
         let known = order
@@ -99,7 +99,8 @@ impl LevelPlanner<'_, '_> {
         Ok(order)
     }
 
-    /// Returns the key of the query order whose expression equals `key` of the subquery at `range`.
+    /// Returns the key of this query's wanted sort order whose expression equals the sort key `key` of the subquery at
+    /// range-table index `range`.
     pub(super) fn matching_query_key(
         &self,
         range: usize,
@@ -132,8 +133,9 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Rewrites a key over `range` in terms of the subquery's target expressions. Returns `None` if it reads the whole row
-/// or a column of another type, or if it would grow too large.
+/// Rewrites a sort key that reads the subquery at range-table index `range` in terms of the subquery's target
+/// expressions. Returns `None` if the key reads the whole row or a column whose type differs from its target's, or if
+/// the key would grow too large.
 fn substitute_targets(key: &Expr, range: usize, targets: &[TargetEntry]) -> Option<Expr> {
     if copies::would_grow_too_large(key, range, targets) {
         return None;
@@ -159,7 +161,8 @@ fn key_can_fail(key: &Expr) -> bool {
     visit::any_node(strip_relabel(key), &mut |node, _| properties::can_fail(node))
 }
 
-/// Whether a key means the same at another query level.
+/// Whether a sort key keeps its meaning if moved to another query level: it has no volatile call, subquery, aggregate
+/// or GROUPING.
 fn is_level_independent(key: &Expr) -> bool {
     !visit::any_node(key, &mut |node, _| {
         properties::calls_volatile(node)

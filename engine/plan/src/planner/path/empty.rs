@@ -52,7 +52,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Removes the empty branches of a UNION ALL, each given by its paths. At least one branch is kept.
+/// Removes the branches of a UNION ALL that are known to have no rows. Each branch is given as its list of paths. At
+/// least one branch is kept.
 pub(super) fn drop_empty_branches(builder: &Builder<'_>, branches: &mut Vec<Vec<Rc<Path>>>) {
     if !builder.is_enabled(Rewrite::EmptyRelations) {
         return;

@@ -452,7 +452,8 @@ fn can_hash(
     Ok(catalog.operator(operator)?.is_some_and(|facts| facts.can_hash) && catalog.is_hashable(type_oid)?)
 }
 
-/// Expands the computed columns of an expression down to base columns.
+/// Replaces each reference to a value that a lower node computes by that value's expression, until only columns of base
+/// relations remain.
 fn expand_computed_columns(builder: &Builder<'_>, expr: &Expr) -> Expr {
     let mut result = expr.clone();
     for _ in 0..8 {
@@ -480,7 +481,8 @@ fn matches_group_key(key: &Expr, expr: &Expr, depth: usize) -> bool {
                 && visit::any_node(key, &mut |node, _| matches!(node, Expr::Var(_))))
 }
 
-/// The number of distinct combinations that remain when `rows` of `tuples` rows pass the restrictions.
+/// Estimates how many of `distinct` value combinations remain when only `rows` of a table's `tuples` rows pass the
+/// restrictions.
 fn distinct_after_restrictions(mut distinct: f64, estimates: &[f64], tuples: f64, rows: f64) -> f64 {
     if tuples <= 0.0 {
         return distinct;

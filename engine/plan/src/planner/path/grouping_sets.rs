@@ -30,7 +30,7 @@ pub(crate) struct GroupingPasses {
 }
 
 impl GroupingPasses {
-    /// Returns the passes in which every sortable set is sorted.
+    /// Returns the passes that compute every grouping set with sortable keys by sorting, instead of hashing.
     fn all_sorted(query: &Query) -> PgResult<GroupingPasses> {
         let sets = query.grouping_sets.as_deref().unwrap_or_default();
         let sort_operators = Vec::from_iter(query.group_by.iter().map(|key| key.sort_operator));
@@ -43,8 +43,8 @@ impl GroupingPasses {
         Ok(GroupingPasses { sorted_chains, hashed_sets, sort_operators })
     }
 
-    /// Returns a copy in which the chosen chains of nested grouping sets are hashed instead of sorted. Empty sets need
-    /// neither a hash table nor an order.
+    /// Returns a copy in which the chosen chains of grouping sets are hashed instead of sorted. (In a chain, each set
+    /// contains the next.) Empty sets need neither a hash table nor an order.
     fn with_hashed_chains(&self, chosen: impl Iterator<Item = usize>) -> GroupingPasses {
         let mut passes = self.clone();
         for at in chosen {

@@ -195,7 +195,7 @@ impl LevelPlanner<'_, '_> {
         Ok(strategy.and_then(|strategy| scan_strategy(index, strategy)))
     }
 
-    /// Whether a comparison value is fixed while the index is read.
+    /// Whether a value that an index column is compared with stays the same during one scan of the index.
     pub(crate) fn is_fixed_during_scan(&self, range: usize, expr: &Expr) -> bool {
         !self.local_relids(expr).contains(range) && !inspect::varies_by_row(expr)
     }
@@ -572,8 +572,8 @@ pub(crate) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) ->
     }
 }
 
-/// Whether operands of a declared type can be used as search keys of the column: they have its operator class's type,
-/// or one that the scan converts.
+/// Whether operands of a declared type can be used as search keys of an index column: they have the type of the
+/// column's operator class, or a type that the scan converts.
 fn is_usable_key_type(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
     use redoubt_functions::types::{NAME, TEXT};
     let types = [column.opclass_input_type, declared];

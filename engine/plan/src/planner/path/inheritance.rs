@@ -53,7 +53,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Registers one member table as a base relation that takes no part in the join search.
+    /// Registers one partition or inheritance child as a base relation that takes no part in the join search.
     fn add_member_table(&mut self, parent: usize, local: usize, table: MemberTable) -> PgResult<usize> {
         let range = self.builder.ranges.len();
         let item = &self.builder.ranges[parent];
@@ -100,7 +100,7 @@ impl LevelPlanner<'_, '_> {
         Ok(range)
     }
 
-    /// Plans the scans of an inheritance tree's member tables, and combines them.
+    /// Plans the scans of an inheritance parent and all of its descendant tables, and combines them.
     pub(crate) fn plan_inheritance_tree(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
         let restrictions = self.base_rels[&range].restrictions.clone();
         self.add_child_equivalences(range, members)?;
@@ -134,7 +134,7 @@ impl LevelPlanner<'_, '_> {
         self.divide_table_into_parts(range, &live)
     }
 
-    /// Returns the paths that read these member tables of a FROM item.
+    /// Returns the paths that read the given partitions or inheritance children of a FROM item.
     pub(crate) fn inheritance_tree_paths(&mut self, range: usize, live: &[usize]) -> PgResult<Vec<Rc<Path>>> {
         let mut paths = Vec::new();
         self.add_cheapest_append_paths(range, live, &mut paths)?;
@@ -159,8 +159,8 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Adds each member table's columns to the equivalence classes of the parent's columns, so that the order of its
-    /// indexes can be used.
+    /// Adds the columns of each partition or inheritance child to the equivalence classes of the parent's columns, so
+    /// that the order of the child's indexes can be used.
     fn add_child_equivalences(&mut self, range: usize, members: &[usize]) -> PgResult<()> {
         for class in 0..self.equivalence_classes.len() {
             // A tree is planned again for each `min` and `max`.
@@ -193,7 +193,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Translates conditions on the parent to conditions on one member table.
+    /// Translates conditions on the parent to conditions on one partition or inheritance child.
     fn translate_clauses_to_member(
         &mut self,
         clauses: &[Rc<Clause>],
@@ -242,8 +242,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Adds Merge Append paths for each order that some member's index provides. Members without that order are sorted
-    /// (`generate_orderedappend_paths`).
+    /// Adds Merge Append paths for each order that an index of some child table provides. Children without that order
+    /// are sorted (`generate_orderedappend_paths`).
     fn add_ordered_append_paths(
         &mut self,
         range: usize,
@@ -346,7 +346,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Path { kind, startup_cost, ..self.append_path(range, children, RelSet::new(), order, Vec::new()) })
     }
 
-    /// Adds parameterized Append paths, where an index of some member table can use the parameters.
+    /// Adds parameterized Append paths, if an index of some partition or inheritance child can use the parameters.
     fn add_parameterized_append_paths(
         &mut self,
         range: usize,
@@ -379,7 +379,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether a member table has a parameterized index scan without a cost penalty.
+    /// Whether a partition or inheritance child has a parameterized index scan that carries no cost penalty for being
+    /// disabled.
     pub(crate) fn has_enabled_parameterized_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
         for outer in super::parameterization::with_pairwise_unions(&self.outer_sets(range)) {
             let tested = self.parameterized_clauses(range, &outer)?;
@@ -392,8 +393,8 @@ impl LevelPlanner<'_, '_> {
         Ok(false)
     }
 
-    /// Returns the cheapest scan of a member table that also tests these join conditions, and whether it uses an index
-    /// for them.
+    /// Returns the cheapest scan of a partition or inheritance child that also tests the given join conditions, and
+    /// whether it uses an index for them.
     fn parameterized_scan(
         &mut self,
         member: usize,
@@ -495,7 +496,7 @@ impl LevelPlanner<'_, '_> {
 }
 
 impl crate::builder::Builder<'_> {
-    /// Rewrites an expression over an inheritance parent to refer to one of its member tables.
+    /// Rewrites an expression over an inheritance parent to refer to one of its partitions or children.
     pub(crate) fn map_to_member(&self, expr: &Expr, item: usize, member: usize) -> Expr {
         let mut expr = expr.clone();
         let columns = &self.child_columns[&member];

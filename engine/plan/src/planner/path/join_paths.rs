@@ -48,7 +48,7 @@ struct JoinPair<'s> {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Adds every way to join two sets to their join relation.
+    /// Adds a path for every way to join two sets of relations to the relation that represents their join.
     pub(crate) fn add_join_paths(
         &mut self,
         left: &RelSet,
@@ -405,7 +405,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Returns the highest known number of distinct values among the inner keys.
+    /// Returns the largest number of distinct values that any of the inner side's join keys is known to have.
     fn inner_distinct_keys(&self, pair: &JoinPair<'_>, keys: &[Rc<Clause>]) -> PgResult<Option<f64>> {
         let mut best: Option<f64> = None;
         for clause in keys {

@@ -233,8 +233,8 @@ impl LevelPlanner<'_, '_> {
             && !self.has_legal_clause_join(right)
     }
 
-    /// Whether some join clause allows a legal join of this set of relations with another relation. If so, no join
-    /// without a clause needs to be forced.
+    /// Whether some join clause allows a legal join of this set of relations with another relation. If so, the search
+    /// need not force a join that has no join clause.
     fn has_legal_clause_join(&self, set: &RelSet) -> bool {
         self.from_rels.iter().filter(|&range| !set.contains(range)).any(|range| {
             let other = RelSet::single(range);
@@ -264,7 +264,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Relations that members of the set refer to laterally, outside of the set.
+    /// Returns the relations outside `set` that members of `set` refer to laterally.
     pub(crate) fn outside_lateral_rels(&self, set: &RelSet) -> RelSet {
         let mut all = RelSet::new();
         set.iter()

@@ -70,7 +70,8 @@ impl LevelPlanner<'_, '_> {
         Ok(self.path_key(value, &key)?.map(|key| MinMaxAgg { value: value.clone(), key }))
     }
 
-    /// Returns the path that computes each aggregate from the first row of a scan, if the level has such scans.
+    /// Returns the path that computes each `min` or `max` from the first row of an ordered scan, if such scans were
+    /// planned for this query level.
     pub(crate) fn min_max_path(&mut self, spec: &Rc<AggregateSpec>) -> PgResult<Option<Path>> {
         let scans = std::mem::take(&mut self.min_max_scans);
         if scans.is_empty() || !spec.dependent_columns.is_empty() {

@@ -161,8 +161,8 @@ impl LevelPlanner<'_, '_> {
         order: &[PathKey],
         limit: f64,
     ) -> PgResult<Option<Rc<Path>>> {
-        /// The factor by which an incremental sort's average group size is increased to allow for uneven groups. Large
-        /// groups cost more than small ones save.
+        /// The factor by which an incremental sort's average group size is increased to allow for uneven groups. The
+        /// extra cost of sorting large groups outweighs the saving on small ones.
         const UNEVEN_GROUP_SIZE_FACTOR: f64 = 1.5;
         let settings = self.builder.ctx.settings;
         let presorted_key_count = sub.order.iter().zip(order).take_while(|(have, want)| have == want).count();

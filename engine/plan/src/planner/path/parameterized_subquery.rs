@@ -28,12 +28,13 @@ const MIN_ROWS_TO_PARAMETERIZE: f64 = 20.0;
 /// The maximum number of relations that are tried as outer relations, first alone and then in pairs. Those with the
 /// fewest rows are chosen.
 const MAX_OUTER_CANDIDATES: usize = 4;
-/// The number of parameterized plans that are tried for every subquery that costs at least `MIN_REPLAN_COST`.
+/// The minimum number of parameterized plans to try for a subquery that costs at least `MIN_REPLAN_COST`.
 const MIN_PLAN_ATTEMPTS: usize = 2;
 /// The cost that a subquery must have, per range-table entry, for each additional parameterized plan that is tried.
 /// This keeps the planning effort small compared with the cost of running the subquery.
 const COST_PER_EXTRA_ATTEMPT: f64 = 25.0;
-/// The maximum nesting of replanned subqueries, because their copies multiply exponentially.
+/// How deeply subqueries that are planned again with pushed-down join conditions may nest. It is limited because the
+/// number of copies grows exponentially.
 const MAX_REPLAN_NESTING: usize = 2;
 /// The factor by which the pushed join conditions must reduce a subquery's cost. A margin is needed because the number
 /// of outer rows is only an estimate.
@@ -57,7 +58,7 @@ pub(crate) struct ReplanState {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Whether a joined subquery may run more or less often than once without changing the result.
+    /// Whether a joined subquery may be run any number of times, instead of exactly once, without changing the result.
     pub(crate) fn is_repeatable(&self, base: &BaseRel, query: &mut Query) -> bool {
         // Other materialized WITH queries run only once, however often they are read.
         let is_changing_store = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Cte { self_reference, outer, .. } if *self_reference || !outer.is_empty());
@@ -69,7 +70,7 @@ impl LevelPlanner<'_, '_> {
             })
     }
 
-    /// Adds the parameterized scans of a subquery. The join still tests its conditions.
+    /// Adds the parameterized scans of a subquery. The join conditions that they use are still tested at the join too.
     pub(crate) fn add_parameterized_subquery(
         &mut self,
         range: usize,
@@ -142,8 +143,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Returns the candidate sets of outer relations, most promising first. A LATERAL subquery already runs once per
-    /// row of the relations that it refers to.
+    /// Returns the sets of outer relations that could parameterize a subquery, most promising first. For a LATERAL
+    /// subquery this is just the set that it refers to, because it already runs once per row of those relations.
     fn subquery_outer_sets(&self, range: usize) -> Vec<RelSet> {
         let lateral = &self.base_rels[&range].lateral_relids;
         if !lateral.is_empty() {
@@ -157,7 +158,8 @@ impl LevelPlanner<'_, '_> {
         drivers
     }
 
-    /// Plans a copy of the subquery that contains conditions on `outer`. Returns `None` if that plan must not be used.
+    /// Plans a copy of the subquery into which the join conditions with the `outer` relations were pushed. Returns
+    /// `None` if the resulting plan must not be used.
     pub(super) fn replan_subquery(
         &mut self,
         range: usize,
@@ -215,7 +217,7 @@ pub(crate) fn save_subquery(builder: &Builder<'_>, query: &Query) -> Option<Box<
         .then(|| Box::new(SavedSubquery { query: query.clone(), positions: builder.range_positions(query) }))
 }
 
-/// Returns whether a restriction is really a join condition that was pushed into a parameterized subquery.
+/// Classifies a restriction as an ordinary one, or as a join condition that was pushed into a parameterized subquery.
 pub(super) fn condition_source(builder: &Builder<'_>, restriction: &Clause) -> ConditionSource {
     let is_driving =
         |around: &ReplanState| inspect::references_any_range(&restriction.expr, &around.outer_rels);

@@ -65,7 +65,7 @@ let mut tested = unsettled.iter().chain(conditions.iter().map(|condition| &condi
     }
 }
 
-/// The parts of the predicate that do not follow from the conditions of a scan.
+/// Returns the parts of a partial index's predicate that do not follow from a scan's index conditions.
 pub(crate) fn unimplied_predicate_parts(
     builder: &Builder<'_>,
     range: usize,

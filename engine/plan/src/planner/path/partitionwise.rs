@@ -33,22 +33,22 @@ pub(crate) struct PartitionedRel {
     parts: Vec<RelPart>,
 }
 
-/// The partition key of one FROM item in a partitionwise relation. This key determines which part of the relation a row
-/// is in, unless an outer join has null-extended the item in that row.
+/// The partition key of one FROM item, within a relation that is split into parts for a partitionwise join or grouping.
+/// The key determines which part a row is in, unless an outer join has null-extended the item in that row.
 #[derive(Clone)]
 struct ItemPartitionKey {
     range: usize,
     info: Arc<PartitionInfo>,
-    /// The key's columns, as expressions over the FROM item.
+    /// The partition key's columns, as expressions over the FROM item.
     exprs: Vec<Expr>,
-    /// For each partition, in the order of the bounds, the index of the relation's part that contains it. `None` for a
-    /// partition that contributes no rows.
+    /// For each partition, in the order of the bounds, the index of the part of the partitionwise relation that
+    /// contains it. `None` for a partition that contributes no rows.
     part_by_partition: Vec<Option<usize>>,
 }
 
 struct RelPart {
     rel: JoinRel,
-    /// The partitions that this part of the relation scans. Empty if the part is a join.
+    /// The partitions that this part of a partitionwise relation scans. Empty if the part is a join of partitions.
     member_tables: Vec<usize>,
 }
 

@@ -122,7 +122,8 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(paths))
     }
 
-    /// Makes a scan that tests these clauses for each row of the `outer` relations.
+    /// Makes the path of a foreign table's scan that tests `clauses`, and runs once for each row of the `outer`
+    /// relations.
     pub(crate) fn remote_scan_path(
         &self,
         range: usize,
@@ -167,7 +168,8 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Adds a remote scan or join to the paths of its relation, and records it in `remote_rels` for the steps above.
+    /// Adds a remote scan or join to the paths of its relation, and records it in `remote_rels` so that later joins,
+    /// groupings and sorts can be added to its query.
     fn add_remote_path(&mut self, paths: &mut Vec<Rc<Path>>, path: Rc<Path>) -> PgResult<()> {
         self.remote_rels.insert(path.relids.clone(), path.clone());
         super::add_path(paths, path.clone(), self.tuple_fraction > 0.0);

@@ -68,8 +68,8 @@ impl Builder<'_> {
     }
 }
 
-/// An upper bound on a ranking window function, such as `row_number() <= 10`. The query stops reading there, as it does
-/// at a LIMIT. It is used only for estimates.
+/// An upper bound on a ranking window function, such as `row_number() <= 10`. The query stops reading at that rank, as
+/// it does at a LIMIT. This struct is used only for estimates.
 #[derive(Clone, Copy)]
 pub(crate) struct RankLimit {
     function: Oid,
@@ -81,7 +81,8 @@ impl RankLimit {
     /// The fraction of the rows that is assumed to be needed if the bound is a parameter.
     pub(crate) const DEFAULT_FRACTION: f64 = 0.1;
 
-    /// Returns the fraction of `rows` that is read, if they form `groups` peer groups.
+    /// Returns the fraction of `rows` that is read before the rank limit is reached. `groups` is the number of peer
+    /// groups among them.
     pub(crate) fn fraction_of_rows_read(self, rows: f64, groups: f64) -> f64 {
         let share = match (self.max_rank, self.function) {
             (None, _) => Self::DEFAULT_FRACTION,

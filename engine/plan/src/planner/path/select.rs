@@ -130,7 +130,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }))
     }
 
-    /// Narrows the expected fraction of rows by LIMIT (`preprocess_limit`), or by a bound on a rank.
+    /// Reduces the fraction of rows that is expected to be fetched, based on LIMIT (`preprocess_limit`) or on a bound
+    /// such as `row_number() <= 10`.
     pub(crate) fn apply_limit_to_tuple_fraction(&mut self) {
         let number = |expr: &Option<Expr>| match expr {
             None => Some(None),
@@ -160,8 +161,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }
     }
 
-    /// The order that the steps above the joins could use: grouping, else windows, else DISTINCT,
-    /// else ORDER BY.
+    /// Computes the sort order that the steps above the joins could use: that of the grouping, or else of the windows,
+    /// or else of DISTINCT, or else of ORDER BY.
     fn compute_query_order(&mut self) -> PgResult<Vec<crate::planner::path::PathKey>> {
         let targets = self.query.target_list.clone();
         let query = &self.query;
@@ -188,7 +189,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         Ok(self.path_keys(&keys, &targets)?.unwrap_or_default())
     }
 
-    /// Collects the data of the level that later steps need.
+    /// Collects what later planning steps need to know about this query level, together with its paths.
     pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>, placeholder_rels: RelSet) -> PlannedLevel {
         let query = std::mem::replace(&mut self.query, empty_query());
         let trees = self
@@ -280,7 +281,8 @@ pub(crate) fn sort_limit(query: &Query) -> f64 {
     }
 }
 
-/// Puts conditions that are tested only once on top of a path.
+/// Adds a one-time filter on top of a path, for conditions that are tested only once instead of for each row
+/// (PostgreSQL's gating Result node).
 pub(super) fn gating_path(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> {
     Rc::new(Path {
         relids: sub.relids.clone(),

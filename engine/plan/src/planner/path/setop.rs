@@ -413,7 +413,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Computes a leaf's visible columns into the operation's result columns.
+    /// Adds a projection that puts the non-junk output columns of one branch of a set operation into the operation's
+    /// result columns.
     fn project_leaf_columns(&mut self, child: NodeId, level: &Level, result: usize) -> PgResult<()> {
         let outputs: Vec<_> = level
             .targets

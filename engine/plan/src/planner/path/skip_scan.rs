@@ -28,8 +28,8 @@ pub fn skips_through_array(prefixes: usize, values: usize) -> bool {
 }
 
 impl IndexColumn {
-    /// Returns how the column's values are delimited in a B-tree's keys. Only a column that has a layout can be
-    /// skipped.
+    /// Returns how the column's values are delimited in a B-tree's keys. A skip scan can skip over the column only if
+    /// this is not `None`.
     pub fn key_layout(&self) -> Option<KeyLayout> {
         KeyLayout::for_type(self.opclass_input_type, self.collator.is_some())
     }

@@ -15,8 +15,8 @@ use redoubt_version::is_built_in;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// Returns conditions on an index column that are true whenever the clause is. They share its serial number and its
-    /// selectivity.
+    /// Returns conditions on an index column that are true whenever the clause is. They share the clause's serial
+    /// number and selectivity.
     pub(crate) fn implied_clauses(
         &self,
         range: usize,

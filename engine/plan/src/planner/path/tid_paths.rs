@@ -135,7 +135,8 @@ impl LevelPlanner<'_, '_> {
             .then(|| (call.args[1 - side].clone(), tests[side]))
     }
 
-    /// Returns the only TIDs at which a condition can be true, and the part of the condition that determines them.
+    /// Returns the TIDs of the only rows for which a condition can be true, and the part of the condition that
+    /// determines them.
     fn matching_tids(&self, range: usize, expr: &Expr) -> Option<(TidTests, Expr)> {
         if let (Some(row), RangeKind::Relation { relid, .. }) =
             (expr.as_current_of_call(), &self.builder.ranges[range].kind)

@@ -107,7 +107,8 @@ impl LevelPlanner<'_, '_> {
         self.compute_selected_targets(paths, &early)
     }
 
-    /// Computes these targets over each path and makes the target list refer to the results.
+    /// Adds a step on top of each path that computes the target list entries with the indexes `targets`, and makes
+    /// those entries refer to the computed values.
     pub(crate) fn compute_selected_targets(
         &mut self,
         paths: Vec<Rc<Path>>,

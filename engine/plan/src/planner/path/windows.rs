@@ -25,7 +25,8 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    /// Computes the window keys that are not plain columns, below all windows.
+    /// Adds a step below all WindowAgg nodes that computes the PARTITION BY and ORDER BY keys that are not plain
+    /// columns.
     fn compute_window_keys(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         let mut early: Vec<usize> = Vec::new();
         for window in &self.query.windows {
@@ -111,7 +112,8 @@ impl LevelPlanner<'_, '_> {
         Ok(result)
     }
 
-    /// Returns the fraction of its input that a window with this order reads.
+    /// Returns the fraction of its input that a window with this order reads before a bound such as `row_number() <=
+    /// 10` stops it.
     fn input_fraction_read(&self, paths: &[Rc<Path>], order: &[SortItem]) -> PgResult<f64> {
         let (Some(limit), Some(input)) = (rank_limit(&self.query), paths.first()) else { return Ok(1.0) };
         let keys = Vec::from_iter(order.iter().map(|key| key.expr.clone()));
@@ -129,8 +131,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Windows that some function uses, in the order to compute them: those with more keys first,
-/// so that their sorts serve windows whose keys are a prefix (`select_active_windows`).
+/// Returns the windows that some function uses, in the order in which to compute them (`select_active_windows`).
+/// Windows with more keys come first, so that their sorts also serve windows whose keys are a prefix of theirs.
 fn active_windows(query: &Query) -> Vec<usize> {
     let mut active: Vec<usize> = Vec::new();
     for entry in &query.target_list {
@@ -171,7 +173,8 @@ fn active_windows(query: &Query) -> Vec<usize> {
     active
 }
 
-/// Returns the run conditions of an already planned window, rewritten to refer to its results.
+/// Returns the run conditions of an already planned window (the conditions that let it stop early), rewritten to refer
+/// to its results.
 fn run_conditions(query: &Query, window: usize) -> Vec<Expr> {
     let over_result = |(target, mut condition): (usize, Expr)| {
         inspect::replace_vars(&mut condition, &mut |_| Some(query.target_list[target].expr.clone()));

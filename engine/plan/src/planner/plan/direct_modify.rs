@@ -17,8 +17,8 @@ use redoubt_error::PgResult;
 use redoubt_functions::types::{TEXT, VARCHAR};
 
 impl Builder<'_> {
-    /// Creates the node that sends the statement, unless rows need local processing before they are modified. The node
-    /// returns each modified row as the target's new row.
+    /// Creates the node that sends a whole UPDATE or DELETE to the remote server, unless rows need local processing
+    /// before they are modified. The node returns each modified row as the target's new row.
     pub(super) fn create_direct_modify(
         &mut self,
         level: &Level,

@@ -66,8 +66,8 @@ impl LevelPlanner<'_, '_> {
         Ok(is_exact || self.worst_case_rows(range, index, conditions)? <= ROWS_EQUAL_TO_PLANNING)
     }
 
-    /// Returns the number of rows that the equalities on an index's leading columns select for their most common
-    /// values.
+    /// Estimates the worst case for equality conditions on an index's leading columns: the number of rows that they
+    /// select when compared with those columns' most common values.
     fn worst_case_rows(&self, range: usize, index: &IndexInfo, conditions: &[IndexClause]) -> PgResult<f64> {
         let mut rows = self.base_rels[&range].tuples;
         for (at, column) in index.columns[..index.key_column_count].iter().enumerate() {

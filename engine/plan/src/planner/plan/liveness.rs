@@ -58,7 +58,7 @@ struct LivenessPass<'p> {
     subplan_reads: Vec<Option<SlotSet>>,
     /// The slots that are tested with IS NULL.
     null_tested_slots: SlotSet,
-    /// Whether an IS NULL test is currently not counted as a read.
+    /// Whether the analysis currently ignores IS NULL tests when it collects the slots that are read.
     skips_null_tests: bool,
 }
 

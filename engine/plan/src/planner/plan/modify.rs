@@ -343,8 +343,8 @@ impl Builder<'_> {
         self.compile(&condition).map(Some)
     }
 
-    /// Rewrites an expression over a table's row to refer to the new row. Unlike [`Builder::map_to_row`], it supports
-    /// expressions that read `tableoid`.
+    /// Rewrites an expression over a table's row to refer to the row that the statement writes. Unlike
+    /// [`Builder::map_to_row`], it supports expressions that read `tableoid`.
     fn map_to_new_row(&mut self, expr: &Expr, target: &ModifyTarget) -> PgResult<Expr> {
         let mut expr = expr.clone();
         crate::planner::inspect::replace_vars(&mut expr, &mut |var| {
@@ -355,7 +355,8 @@ impl Builder<'_> {
         self.map_to_row(&expr, target.new_range)
     }
 
-    /// Rewrites an expression over a table's row (range-table entry 0) to refer to `range`, and folds it.
+    /// Rewrites an expression over a table's row (range-table entry 0) to refer to the entry `range` instead, and
+    /// constant-folds it.
     pub(crate) fn map_to_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
         let mut expr = expr.clone();
         self.redirect_range_references(&mut expr, 0, range);

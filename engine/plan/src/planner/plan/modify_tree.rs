@@ -15,7 +15,7 @@ use redoubt_functions::Oid;
 pub(crate) const TABLEOID: i16 = -6;
 
 impl Builder<'_> {
-    /// Returns the member tables that a FROM item reads, if it is an inheritance tree or a partitioned table.
+    /// Returns the tables that a FROM item expands to, if it is an inheritance parent or a partitioned table.
     pub(crate) fn tree_members(&mut self, item: usize) -> Option<TreeMembers> {
         let member = |(range, entry): (usize, &crate::range::PlanRange)| match entry.kind {
             RangeKind::Relation { relid, .. }
@@ -29,7 +29,7 @@ impl Builder<'_> {
         (!tables.is_empty()).then(|| TreeMembers { tableoid: self.column_slot(item, TABLEOID), tables })
     }
 
-    /// Builds a ModifyTable node for each member table of the target that the plan reads.
+    /// Builds a ModifyTable node for each partition or inheritance child of the target that the plan reads.
     pub(crate) fn build_target_tree(
         &mut self,
         root: &ModifyTable,
@@ -72,7 +72,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Whether a member table has BEFORE UPDATE row triggers, which may change the new rows.
+    /// Whether a partition or inheritance child has BEFORE UPDATE row triggers, which may change the new rows.
     fn has_before_update_triggers(&mut self, item: usize) -> PgResult<bool> {
         for (_, table) in self.tree_members(item).into_iter().flat_map(|members| members.tables) {
             let rules = self.ctx.catalog.table_write_info(table)?;

@@ -60,7 +60,8 @@ impl Builder<'_> {
 }
 
 impl ReturningSlots {
-    /// Returns the slots that one member table of an inheritance tree fills.
+    /// Returns the slots that RETURNING reads, with attribute numbers translated for one partition or inheritance
+    /// child.
     pub(crate) fn for_table(&self, target: &TupleDesc, own: &TupleDesc) -> ReturningSlots {
         let old = self.old.iter().filter_map(|&(attno, slot)| match usize::try_from(attno - 1) {
             Ok(at) => Some((own.position(&target.attrs[at].name)? as i16 + 1, slot)),

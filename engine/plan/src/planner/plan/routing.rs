@@ -226,7 +226,7 @@ fn partition_alias(builder: &Builder<'_>, item: usize) -> std::sync::Arc<str> {
     builder.ranges[item].alias.clone()
 }
 
-/// Returns the slots and types of a member table's row, in the column order of the statement's target.
+/// Returns the slots and types of a child table's row, in the column order of the statement's target table.
 pub(crate) fn error_columns(target: &TupleDesc, own: &ModifyTarget) -> Vec<(Slot, Oid)> {
     let columns = target.attrs.iter().filter(|column| !column.dropped);
     let place = |column: &redoubt_functions::Attribute| {
@@ -288,7 +288,7 @@ fn map_on_conflict_to_partition(
     Ok(())
 }
 
-/// Pairs of slots of the columns that two rows have in common.
+/// Returns a pair of slots, one from each row, for each column that two rows have in common.
 pub(crate) fn common_column_slots(
     from: &TupleDesc,
     first: Slot,
@@ -303,7 +303,8 @@ pub(crate) fn common_column_slots(
 }
 
 impl ModifyTable {
-    /// Returns the node for one member table, with the statement-level settings of the tree's `root`.
+    /// Returns the node for one partition or inheritance child, with the statement-level settings of the tree's `root`
+    /// node.
     pub(crate) fn for_table(own: &ModifyTarget, root: &ModifyTable) -> ModifyTable {
         ModifyTable {
             ctid: root.ctid,

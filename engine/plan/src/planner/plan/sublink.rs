@@ -232,7 +232,7 @@ impl Builder<'_> {
         })
     }
 
-    /// Compiles the comparison of the left sides with one row of the subquery.
+    /// Compiles the comparison of the left operands of ANY, ALL or a row comparison with one row of the subquery.
     fn compile_row_test(&mut self, conditions: &[Call], columns: &[Slot]) -> PgResult<CompiledValue> {
         let mut calls = Vec::with_capacity(conditions.len());
         for (call, &column) in conditions.iter().zip(columns) {
@@ -358,7 +358,8 @@ pub(crate) fn simplify_exists(query: &mut Query) {
     query.sort.clear();
 }
 
-/// Whether a LIMIT is known not to be zero. Its casts are not folded yet.
+/// Whether a LIMIT expression is known not to be zero. The expression may still contain a cast, because it has not been
+/// folded yet.
 fn is_nonzero_limit(limit: &Expr) -> bool {
     const INT4_TO_INT8_FUNCTION: Oid = 481;
     match limit {

@@ -34,8 +34,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Folds the targets that have no columns left after pull-up. A target that fails to fold is kept, because the
-    /// query may return no row.
+    /// Folds the targets that refer to no columns after pull-up. A target whose folding raises an error stays unfolded,
+    /// because the query may return no row and so never raise it.
     pub(super) fn fold_pulled_up_targets(&self, query: &mut Query) -> PgResult<()> {
         // Skip grouped queries, because a grouping matches its keys by their structure.
         for entry in query.target_list.iter_mut().filter(|_| !query.has_aggs) {

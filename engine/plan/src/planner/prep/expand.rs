@@ -116,9 +116,9 @@ fn parameter_use_counts(call: &Call, body: &SqlBody) -> Vec<usize> {
     uses
 }
 
-/// Whether the arguments can be substituted into the body. A volatile argument must be evaluated exactly once. An
-/// argument that contains a subquery, or would end up inside one, is moved only if its meaning certainly stays the
-/// same.
+/// Whether a call's arguments can be substituted into the function's body. A volatile argument must be evaluated
+/// exactly once. An argument that contains a subquery, or would end up inside one, is substituted only if its meaning
+/// is certain to stay the same.
 fn can_substitute_arguments(call: &Call, body: &SqlBody, simple: bool) -> bool {
     call.args.iter().zip(parameter_use_counts(call, body)).all(|(arg, uses)| {
         let volatile = properties::is_volatile(arg);

@@ -276,7 +276,7 @@ impl Builder<'_> {
             || self.ctx.env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd'))
     }
 
-    /// Whether the two constants of an equality are not distinct.
+    /// Evaluates `a IS NOT DISTINCT FROM b` for the two constant operands of an equality.
     fn fold_not_distinct(&self, equality: &Call) -> PgResult<Option<bool>> {
         let [Expr::Const { value: a, .. }, Expr::Const { value: b, .. }] = &equality.args[..] else {
             return Ok(None);

@@ -38,7 +38,8 @@ struct GroupedSubquery {
     /// The rewritten query. Its columns are the correlation keys, followed by the values that the subquery's result is
     /// computed from.
     query: Query,
-    /// For each key, its equality with an outer column, and the index of the argument that is the key.
+    /// For each correlation key, the equality that compares it with an outer column, and which argument of that
+    /// equality is the key.
     correlation_equalities: Vec<(Call, usize)>,
     result: SubqueryResult,
 }
@@ -49,11 +50,12 @@ enum SubqueryResult {
     Aggregates(Expr),
     /// The result is whether a row with the key exists.
     Exists,
-    /// The result is the last output column of the only row with the key.
+    /// The subquery has at most one row for each correlation key, and its result is the last output column of that row.
     UniqueRow,
 }
 
-/// Converts the subqueries in conditions and in the select list to joins.
+/// Converts correlated subqueries in conditions and in the select list to joins with a subquery that is grouped by the
+/// correlation keys.
 pub(crate) fn join_grouped_subqueries(
     builder: &mut Builder<'_>,
     parent: &mut Query,
@@ -252,8 +254,8 @@ impl Builder<'_> {
         Ok(links)
     }
 
-    /// Appends the columns that a subquery's target needs after its key columns, and returns how its result is
-    /// obtained.
+    /// Appends to a grouped subquery, after its key columns, the output columns that its target expression needs.
+    /// Returns how to compute the subquery's result from them.
     fn add_result_columns(
         &self,
         target: Option<Expr>,
@@ -275,7 +277,8 @@ impl Builder<'_> {
         Ok((!has_subquery && !properties::is_volatile(&target)).then_some(SubqueryResult::Aggregates(target)))
     }
 
-    /// Whether a query reads one table, in which no two rows have equal targets.
+    /// Whether a query reads a single table, and no two of the table's rows have equal values for all of the query's
+    /// targets.
     fn has_unique_keys(&self, query: &Query) -> PgResult<bool> {
         let &[FromItem::Rte(range)] = &query.jointree.items[..] else { return Ok(false) };
         let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.ranges[range].kind else {

@@ -15,7 +15,8 @@ use redoubt_version::Behavior;
 
 const KEY_REFERENCE_FUNCTION_NAME: &str = "grouping key";
 
-/// Replaces the keys in the target list and in HAVING by references. Keys inside subqueries are left as they are.
+/// Replaces each grouping key in the target list and in HAVING by a reference to its GROUP BY entry. Keys inside
+/// subqueries are left as they are.
 pub(crate) fn replace_keys_with_references(query: &mut Query) {
     if query.grouping_sets.is_none() || !Behavior::OpaqueGroupingKeys.is_on() {
         return;
@@ -53,7 +54,8 @@ pub(crate) fn referenced_key(call: &Call) -> Option<usize> {
     }
 }
 
-/// Builds a reference to a grouping key. It has the form of a call that is not immutable, so that it is never folded.
+/// Builds a reference to a grouping key. It is represented as a call of a stable function, so that constant folding
+/// leaves it alone.
 fn key_reference(key: usize, ty: ColumnType) -> Expr {
     let unresolved: ScalarFn = |_, _| Err(PgError::internal("a grouping key is read below its grouping"));
     let integer = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };

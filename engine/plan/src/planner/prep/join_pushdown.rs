@@ -146,8 +146,8 @@ impl Builder<'_> {
         found
     }
 
-    /// Whether a node is a comparison, or a test that an index on its operand supports. Such operators accept any
-    /// stored value.
+    /// Whether an expression node is a comparison, or a test that an index on its operand supports. Such operators do
+    /// not fail on any stored value.
     fn is_comparison_or_index_test(&self, node: &Expr) -> PgResult<bool> {
         let (Expr::Call(call) | Expr::ScalarArrayOp { call, .. }) = node else { return Ok(false) };
         if !call.properties.is_native || call.args.len() < 2 {
@@ -203,7 +203,7 @@ impl Builder<'_> {
     }
 }
 
-/// Whether a condition tests the columns of these relations directly, without computing anything from them first.
+/// Whether a condition tests the columns of the relations in `of` directly, without computing anything from them first.
 fn tests_plain_columns(condition: &Expr, of: &RelSet) -> bool {
     let is_bare =
         |arg: &Expr| matches!(strip_relabel(arg), Expr::Var(_)) || !inspect::references_any_range(arg, of);

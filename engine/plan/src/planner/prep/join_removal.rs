@@ -25,8 +25,8 @@ use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 
-/// Removes the useless left joins, which are common in views. It first converts left joins to anti joins, which
-/// needs the same counts of references.
+/// Removes the useless left joins, which are common in views. It first converts left joins to anti joins where
+/// possible, because both rewrites need the number of references to each relation.
 pub(crate) fn remove_useless_joins(
     builder: &Builder<'_>,
     query: &Query,

@@ -34,8 +34,8 @@ const MAX_COST_IN_OPERATORS: f64 = 50.0;
 /// the copies at every level.
 const MAX_COPIES: usize = 16;
 
-/// Returns a reference to a relation's hidden presence column, which is true in its rows and NULL where an outer join
-/// has null-extended it.
+/// Returns a reference to the hidden presence column of the relation `witness`. The column is true in the relation's
+/// rows, and NULL where an outer join has null-extended the relation.
 pub(crate) fn presence_column(witness: usize) -> Expr {
     Expr::Var(Var::row_presence(witness))
 }
@@ -52,8 +52,9 @@ pub(super) fn fold_placeholder(presence: &Expr, value: &Expr) -> Option<Expr> {
     matches!(presence, Expr::Const { value: Datum::Bool(true), .. }).then(|| value.clone())
 }
 
-/// Returns a relation that contributes to every row of a query, so that its hidden presence column shows whether the
-/// query's row was null-extended. A full join has no such relation.
+/// Returns a relation that contributes to every row of a query. Its hidden presence column (true in its rows, NULL
+/// where null-extended) then shows whether an outer join null-extended the query's row. A full join has no such
+/// relation.
 pub(crate) fn presence_relation(query: &Query) -> Option<usize> {
     fn find_in_item(item: &FromItem) -> Option<usize> {
         match item {
@@ -77,7 +78,7 @@ pub(crate) fn can_become_placeholder(builder: &Builder<'_>, value: &Expr) -> boo
         && builder.expr_cost(value).is_ok_and(|cost| cost.total < max_cost)
 }
 
-/// Returns the columns of a pulled-up subquery's relations that now have too many copies.
+/// Returns the columns of a pulled-up subquery's relations that the query refers to too many times after the pull-up.
 pub(crate) fn heavily_referenced_columns(
     query: &Query,
     tree: &mut JoinTree,
@@ -114,8 +115,9 @@ pub(crate) fn unwrap_placeholders(query: &mut Query, tree: &mut JoinTree, placeh
     *placeholder_rels = placeholder_rels.difference(&present);
 }
 
-/// Replaces placeholders by their plain values in a join tree's conditions, visiting joins in their written order.
-/// Removes the relations that each join null-extends from `present`.
+/// Replaces the placeholders in a join tree's conditions by their plain values, if their relation is in `present` (not
+/// yet null-extended). Joins are visited in their written order, and each removes the relations that it null-extends
+/// from `present`.
 fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
     let (quals, nulled) = match tree {
         JoinTree::Rel(_) => return,

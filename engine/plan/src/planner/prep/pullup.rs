@@ -96,7 +96,8 @@ impl PullUp<'_, '_> {
         }
     }
 
-    /// Whether pulling a subquery up would make the query, and the conditions of its tree, too large.
+    /// Whether pulling a subquery up would make the enclosing query, including the conditions in its join tree, too
+    /// large.
     fn would_copy_too_much(&self, range: usize, tree: Option<&mut JoinTree>) -> bool {
         let entry = &self.query.rtable[self.builder.local_range_indexes[range]];
         let RteKind::Subquery(query) = &entry.kind else { return false };

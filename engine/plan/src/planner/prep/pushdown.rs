@@ -29,7 +29,7 @@ pub(crate) enum PushdownResult {
 pub(crate) enum ConditionSource {
     /// A condition on the subquery alone.
     Restriction,
-    /// A condition that joins the subquery with other relations.
+    /// A join condition between the subquery and other relations.
     Join,
 }
 
@@ -114,7 +114,8 @@ fn column_types(query: &Query, columns: &[i16]) -> Vec<Option<Oid>> {
     columns.iter().map(type_of).collect()
 }
 
-/// Whether a query combines equal rows other than by GROUP BY. GROUP BY is handled by [`move_having_to_where`].
+/// Whether a query merges equal rows into one by other means than GROUP BY, such as DISTINCT. GROUP BY is handled by
+/// [`move_having_to_where`].
 fn merges_equal_rows(query: &Query) -> bool {
     let in_leaves = || {
         query
@@ -216,7 +217,7 @@ fn type_before_relabel(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
     builder.base_type(operand.ty().type_oid)
 }
 
-/// Whether an expression can be evaluated twice: a copy of it has the same value and costs little.
+/// Whether an expression can be evaluated twice: the second evaluation gives the same value and costs little.
 fn is_repeatable(expr: &Expr) -> bool {
     !properties::is_volatile(expr)
         && !inspect::returns_set(expr)

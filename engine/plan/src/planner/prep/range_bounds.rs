@@ -17,7 +17,8 @@ const ELEM_CONTAINED_BY_RANGE: Oid = 3860;
 /// The B-tree strategies for an inclusive and an exclusive lower bound: `>=` and `>`.
 const LOWER_BOUND_STRATEGIES: [u8; 2] = [4, 5];
 const UPPER_BOUND_STRATEGIES: [u8; 2] = [2, 1];
-/// The maximum cost, in operator calls, of a value that may be computed twice, once for each bound.
+/// The maximum cost, in operator calls, of a value that may be computed twice in order to compare it with both bounds
+/// of a range.
 const MAX_COST_IN_OPERATORS: f64 = 10.0;
 
 impl Builder<'_> {

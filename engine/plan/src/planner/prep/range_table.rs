@@ -30,7 +30,7 @@ pub(crate) fn add_subquery(
     range
 }
 
-/// Moves the range-table entries of a pulled-up tree to `parent`.
+/// Moves the range-table entries of a pulled-up subquery's join tree from the subquery `from` to the query `parent`.
 pub(crate) fn move_ranges_to_level(
     builder: &mut Builder<'_>,
     parent: &mut Query,

@@ -14,11 +14,11 @@ use redoubt_analyze::visit;
 use std::sync::Arc;
 
 /// The minimum number of arms for which an OR of row equalities is converted to `IN (VALUES ...)`. A shorter OR is
-/// cheap, and has better estimates.
+/// cheap to evaluate, and gets better row estimates unconverted.
 const MIN_OR_ARMS: usize = 64;
 
-/// Converts each long `(a, b) IN ((1, 2), ...)` of a statement to a subquery over VALUES. This runs before the range
-/// tables are renumbered.
+/// Converts each long `(a, b) IN ((1, 2), ...)` of a statement to a subquery over VALUES. This runs before the
+/// range-table entries get their statement-wide numbers.
 pub(crate) fn convert_row_lists_to_subqueries(statement: &mut Query) {
     visit::for_each_query(statement, 0, &mut |query, _| {
         if let Some(condition) = &mut query.jointree.quals {

@@ -114,7 +114,7 @@ fn attach_quals(
     }
 }
 
-/// Converts a condition to a join if it is a suitable subquery. Otherwise returns the condition as the error.
+/// Converts a condition to a join if it is a suitable subquery. Otherwise returns the unchanged condition in `Err`.
 fn convert_sublink_to_join(
     builder: &mut Builder<'_>,
     parent: &mut Query,
@@ -144,7 +144,7 @@ fn convert_sublink_to_join(
     }
 }
 
-/// Converts `x = ANY (SELECT ...)` to a join, if the subquery does not depend on this level.
+/// Converts `x = ANY (SELECT ...)` to a join, if the subquery does not refer to the query level being planned.
 fn convert_any_to_join(
     builder: &mut Builder<'_>,
     parent: &mut Query,
@@ -179,7 +179,8 @@ fn convert_any_to_join(
     Some((JoinTree::Rel(range), quals))
 }
 
-/// Converts `EXISTS (SELECT ... FROM ... WHERE ...)` to a join, if only its WHERE refers to this level.
+/// Converts `EXISTS (SELECT ... FROM ... WHERE ...)` to a join, if only the subquery's WHERE refers to the enclosing
+/// query level.
 fn convert_exists_to_join(
     builder: &mut Builder<'_>,
     parent: &mut Query,

@@ -66,7 +66,8 @@ pub(crate) fn decorrelate(
     Ok(is_hashable.then_some((query, tests)))
 }
 
-/// If a condition compares an outer value with an inner one, returns it as a test of IN, together with the inner value.
+/// If a condition compares a value of the outer query with a value of the subquery, returns the comparison that an
+/// equivalent IN would make, and the subquery's value.
 fn as_correlation_test(
     builder: &Builder<'_>,
     condition: &Expr,
@@ -103,8 +104,8 @@ fn as_correlation_test(
 }
 
 /// Whether an expression node parses a column's text, passes a column to a set-returning function, or divides by a
-/// column. These often succeed only for the rows that match the outer row, whereas hashing would evaluate them for all
-/// rows.
+/// column. In an EXISTS subquery, such a node often succeeds only for the rows that match the outer row, whereas
+/// hashing the subquery would evaluate it for all rows.
 fn may_fail_on_other_rows(node: &Expr, _depth: usize) -> bool {
     match node {
         Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),

@@ -48,7 +48,7 @@ struct InheritedState {
 
 struct Reader<'a> {
     env: &'a dyn Env,
-    /// The SRID of the result, which is the first one specified.
+    /// The SRID of the result, which is the first SRID that is specified.
     srid: i32,
     dims: Dims,
     /// Link targets by element name and ID. The value is `None` if several elements match.
@@ -57,7 +57,8 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Follows an element's link, if it has one, and records its spatial reference system in the scope.
+    /// Follows a GML element's XLink, if it has one, and records the element's spatial reference system for its
+    /// children to inherit.
     fn enter_element(
         &mut self,
         element: &'a Element,

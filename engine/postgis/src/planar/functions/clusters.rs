@@ -60,8 +60,8 @@ impl NeighbourIndex {
         Ok(NeighbourIndex { tree: build_box_tree(&members), members, max_distance })
     }
 
-    /// Returns the members whose bounding boxes are within `max_distance` of this member's, including the member
-    /// itself.
+    /// Returns the geometries being clustered whose bounding boxes are within `max_distance` of the box of geometry
+    /// `member`, including `member` itself.
     fn neighbour_candidates(&self, member: usize) -> impl Iterator<Item = usize> {
         let own = Some(&self.members[member]).filter(|own| own.vertex_count > 0);
         let found = own
@@ -178,7 +178,7 @@ fn cluster_kmeans(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
 }
 
 /// Returns the point that represents a geometry in k-means: its centroid, or the center of its bounding box if it has
-/// Z. The weight is in M. It is 1, except for a point that has its own M.
+/// Z. The result's M is the weight, which is 1 unless the geometry is a point with its own M.
 fn weighted_center(g: &Geometry) -> PgResult<Option<Coord>> {
     let centroid = PlanarParts::from_shape(&g.shape)?.into_geo().centroid();
     let Some((centroid, bounds)) = centroid.zip(g.shape.bounds()) else { return Ok(None) };

@@ -47,7 +47,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     );
 }
 
-/// Clips `parts` to a box. No part changes its dimension, and lines are not noded.
+/// Clips `parts` to a box. No part changes its dimension, and no vertices are added where lines intersect each other.
 pub fn clip(parts: &PlanarParts, to: BBox, grid: Option<f64>) -> PgResult<PlanarParts> {
     let Some(own) = parts.bbox().filter(|own| own.intersects(&to)) else { return Ok(PlanarParts::default()) };
     // Shrink the clip box first, because one that is much larger than the geometry would lose precision.
@@ -190,8 +190,8 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
     if by == Some(0) { Ok(g.with_shape(pieces)) } else { result_with_input_z(&[g], pieces) }
 }
 
-/// Implements `ST_WrapX`: moves the parts to the left of the X coordinate `at` to the right by `by`. If `by` is
-/// negative, moves the parts on the right to the left instead.
+/// Implements `ST_WrapX`: the parts left of the X coordinate `at` are moved right by `by`. If `by` is negative, the
+/// parts right of `at` are moved left instead.
 fn wrap_x(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
     let Some(Bounds { min, max }) = g.shape.bounds().filter(|_| by != 0.0) else { return Ok(g) };
     if let Some(kind) = g.shape.find_unsupported_kind(&[]) {

@@ -206,8 +206,8 @@ fn frechet_distance(a: Operand, b: Operand, fraction: f64) -> PgResult<Option<f6
 
 type PairSearch = fn(&Shape, &Shape) -> PgResult<Option<space::PointPair>>;
 
-/// Runs a 3D search for a pair of points. A geometry without Z is assumed to be at the Z of the point found on the
-/// other geometry.
+/// Runs `search` to find a pair of points in 3D, one on each geometry. A geometry without Z is assumed to be at the Z
+/// of the point found on the other geometry.
 fn find_pair_3d(
     env: &dyn Env,
     a: &Geometry,

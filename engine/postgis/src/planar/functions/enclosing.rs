@@ -21,8 +21,8 @@ use redoubt_functions::extension::IntoDatum;
 use redoubt_functions::{Attribute, CallContext, Datum, TupleDesc, types};
 use std::f64::consts::TAU;
 
-/// The maximum number of convex hull vertices for the oriented envelope. `geo` takes quadratic time to compute it, and
-/// cannot be cancelled.
+/// The maximum number of convex hull vertices from which an oriented envelope is computed. `geo` takes quadratic time
+/// for that computation, and cannot be cancelled.
 const MAX_HULL_CORNERS: usize = 20_000;
 
 pub fn define_objects(x: &mut ExtensionDefinition) {

@@ -64,8 +64,8 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     }
 }
 
-/// Transforms a geometry into tile coordinates, in which Y increases downwards. Returns `None` if nothing remains of
-/// it.
+/// Transforms a geometry into tile coordinates, in which Y increases downwards. Returns `None` if nothing of the
+/// geometry remains.
 fn to_tile_geometry(
     g: Geometry,
     bounds: Option<BoxValue>,
@@ -113,7 +113,7 @@ fn to_tile_geometry(
     Ok((!parts.is_empty()).then(|| result_2d(g.srid, parts.to_shape_or_empty(g.kind()))))
 }
 
-/// Keeps only the parts of the highest dimension, because a feature has a single geometry type.
+/// Keeps only the parts of the highest dimension, because a vector tile feature has a single geometry type.
 fn highest_dimension_parts(parts: PlanarParts) -> PlanarParts {
     let dimension = parts.dimension().unwrap_or(0);
     parts.filter_by_dimension(dimension)

@@ -84,9 +84,9 @@ fn distinct_edges(triangles: &[Triangle]) -> Vec<Line> {
         .collect()
 }
 
-/// Builds the Delaunay triangulation of distinct sites. It is empty if they are collinear. A sample is bulk-loaded, and
-/// the rest are inserted in rounds that double the size, with nearby sites inserted consecutively (Amenta, Choi and
-/// Rote, 2003).
+/// Builds the Delaunay triangulation of distinct points (sites). It is empty if they are collinear. A sample is
+/// bulk-loaded. The remaining points are inserted in rounds that each double the triangulation's size, with nearby
+/// points inserted consecutively (Amenta, Choi and Rote, 2003).
 pub fn build_triangulation(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
     check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
     reserve_vertex_memory(sites.len())?;

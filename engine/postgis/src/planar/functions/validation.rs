@@ -20,7 +20,7 @@ use redoubt_functions::Datum;
 use redoubt_functions::extension::IntoDatum;
 
 const VALID_MESSAGE: &str = "Valid Geometry";
-/// The flag that lets a ring touch itself to form a hole, as ESRI's model does.
+/// The `ST_IsValid` flag that lets a ring touch itself to form a hole, as ESRI's validity model does.
 const ALLOW_INVERTED_RINGS: i32 = 1;
 
 pub fn define_objects(x: &mut ExtensionDefinition) {

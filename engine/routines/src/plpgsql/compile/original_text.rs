@@ -11,16 +11,18 @@ pub(super) struct OriginalBody<'a> {
     escaped_literals: Vec<EscapedLiteral>,
 }
 
-/// A string constant that was marked as an escape string.
+/// A string constant with backslash escapes that was rewritten as an escape string (`E'...'`).
 struct EscapedLiteral {
-    /// The offsets of the constant's opening quote in the original text and in the rewritten text.
+    /// The offset of the string constant's opening quote in the original text; `rewritten_offset` is its offset in the
+    /// rewritten text.
     original_offset: usize,
     rewritten_offset: usize,
     warning: PgError,
 }
 
 impl<'a> OriginalBody<'a> {
-    /// Scans a body for escapes. Returns the position mapping, and the rewritten text to compile.
+    /// Scans a function body for string constants with backslash escapes. Returns the mapping of positions back to the
+    /// original text, and the rewritten text to compile.
     pub fn rewrite(
         text: &'a str,
         escapes_in_plain_strings: bool,
@@ -46,8 +48,8 @@ impl<'a> OriginalBody<'a> {
         redoubt_analyze::without_position(report).at(position)
     }
 
-    /// Returns the warnings for the constants in a range of the rewritten text. Their positions refer to the original
-    /// text.
+    /// Returns the backslash escape warnings for the string constants in a range of the rewritten text. The warnings'
+    /// positions refer to the original text.
     pub fn escape_warnings(&self, from: usize, bytes: usize) -> impl Iterator<Item = PgError> {
         let within = self
             .escaped_literals

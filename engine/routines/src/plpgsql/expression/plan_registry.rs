@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 
 type PlanSlot = Mutex<Option<PreparedPlan>>;
 
-/// The cached plans that a session's PL/pgSQL functions have built since the last eviction, as weak references to their
-/// slots.
+/// The cached plans that a session's PL/pgSQL functions have built since the last eviction, as weak references to the
+/// `PlanSlot`s that hold them.
 #[derive(Default)]
 pub(crate) struct PlanRegistry(RefCell<Vec<Weak<PlanSlot>>>);
 

@@ -82,7 +82,8 @@ pub(super) fn check_foreign_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -
 }
 
 /// Whether `cascade` deletes the referencing rows rather than updating them to the new key. In PostgreSQL 15, a trigger
-/// that first fired for a DELETE keeps deleting for the rest of the session, and the regression suite expects that.
+/// that first fired for a DELETE also deletes on later UPDATEs for the rest of the session, and the regression suite
+/// expects that.
 fn should_cascade_delete(fired: &TriggerCall<'_, '_>) -> bool {
     let (trigger, is_delete) = (&fired.trigger_data.trigger, fired.trigger_data.new.is_null());
     let mut began_with_delete = fired.caller.routines.refint_began_with_delete.borrow_mut();
@@ -111,7 +112,8 @@ impl Key {
         Ok(key)
     }
 
-    /// Appends the values of `new` as additional parameters, and returns the SET list that assigns them to `columns`.
+    /// Appends the values of `new` as additional query parameters, and returns the SET list that assigns them to
+    /// `columns`.
     fn build_set_list(&mut self, columns: &[String], new: &Key) -> String {
         let numbered = columns.iter().zip(self.values.len() + 1..);
         self.types.extend_from_slice(&new.types);

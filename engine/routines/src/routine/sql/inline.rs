@@ -1,5 +1,5 @@
 //! Provides the bodies of SQL functions that could be inlined into their callers. `engine/statement/src/inline.rs`
-//! decides whether they are.
+//! decides whether to inline them.
 
 use super::{
     BodyStatement, ParsedStatement, SQL_LANGUAGE, SqlFunction, check_result, with_body_as_internal_query,

@@ -63,8 +63,8 @@ impl XmlMapper<'_> {
         dotted_name(kind, &object.path)
     }
 
-    /// Returns the XML Schema definitions of the object's column types, each once, followed by those of the base types
-    /// of any domains among them.
+    /// Returns the XML Schema definitions of the object's column types, each once. For any of those types that are
+    /// domains, the definitions of their base types follow.
     fn column_type_definitions(&self, object: &MappedObject) -> PgResult<String> {
         let (mut pending, mut used) = (vec![object], Vec::new());
         while let Some(object) = pending.pop() {

@@ -168,7 +168,8 @@ fn table_pattern(item: &str) -> Option<TablePattern> {
     Some([schema, table].map(|part| (part != "*").then(|| unescaped(part))))
 }
 
-/// Returns a predicate for a left-to-right search that does not match a character escaped by a backslash.
+/// Wraps the predicate `matches` so that it never matches a character escaped by a backslash. The result must be
+/// applied to the characters from left to right.
 fn unless_escaped(matches: fn(char) -> bool) -> impl FnMut(char) -> bool {
     let mut is_escaped = false;
     move |c| {

@@ -1,5 +1,5 @@
-//! Decides which start positions a slot accepts (`docs/decisions/0066-branches.md`). A client supplies only an LSN, and
-//! after a restore or a backtrack the same LSN may refer to commits that this volume does not have.
+//! Decides which start positions a replication slot accepts (`docs/decisions/0066-branches.md`). A client supplies only
+//! an LSN, and after a restore or a backtrack the same LSN may refer to commits that this volume does not have.
 
 use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
@@ -12,23 +12,23 @@ use crate::TxnManager;
 /// after a restore or backtrack. The field names are part of the on-disk format.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct BranchHistory {
-    /// The LSN at which this volume's history diverged from another branch. Cleared once a client's start position has
-    /// been accepted.
+    /// The LSN at which this volume's history diverged from another branch, as after a restore. Cleared once a
+    /// replication client's start position has been accepted.
     branch_lsn: Option<u64>,
     /// If this volume is a copy, the LSN at which its source volume had stopped. Cleared once a client's start position
     /// has been accepted.
     stop_lsn: Option<u64>,
     /// Whether an operator has allowed a client that supplies no start position to read from the slot, although the
-    /// volume has branched.
+    /// volume has branched (as after a restore).
     is_accepted: bool,
-    /// The last start position that was rejected as belonging to another branch. It stays rejected even after this
-    /// volume's own LSNs have passed it.
+    /// The last start position that a client requested and that was rejected because it belongs to another branch of
+    /// the volume (as after a restore). It stays rejected even after this volume's own LSNs have passed it.
     foreign_lsn: Option<u64>,
 }
 
 impl TxnManager {
-    /// Records in all slots that their clients may have followed another branch from the current LSN on. No session may
-    /// be running.
+    /// Records in all replication slots that, from the current LSN on, their clients may have followed another branch
+    /// of the volume (as after a restore). No session may be running.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -62,8 +62,9 @@ impl TxnManager {
 }
 
 impl AcquiredSlot {
-    /// Checks that a client that has received all commits before `start` may read from this slot, and if so clears the
-    /// slot's record of a branch. A `start` of zero means that the client relies on the slot's position.
+    /// Checks that a client that has received all commits before `start` may read from this slot. If so, clears the
+    /// slot's record that the volume has branched (as after a restore). A `start` of zero means that the client relies
+    /// on the slot's position.
     ///
     /// # Errors
     /// `55000` if the client may have commits from another branch, or an error from the volume.
@@ -84,7 +85,8 @@ impl AcquiredSlot {
         self.set_history(BranchHistory { foreign_lsn: history.foreign_lsn, ..BranchHistory::default() })
     }
 
-    /// Allows a client that supplies no position to continue reading, whichever branch it has followed.
+    /// Allows a replication client that supplies no start position to continue reading, whichever branch of the volume
+    /// (as after a restore) it has followed.
     ///
     /// # Errors
     /// Returns any error from the volume.

@@ -1,8 +1,8 @@
 //! The scrub is a background check that reads back every archived object at a limited rate, and replaces damaged
 //! objects. It covers the archive, its snapshots, and its heads (copies of the log that are sorted by page for clones).
 //!
-//! A *pass* visits each name in the archiver's catalog once, so it also detects deleted objects. It starts at a random
-//! name, so that short-lived writers together still cover the whole archive.
+//! A *pass* visits each name in the archiver's catalog once, so it also detects deleted objects. A pass starts at a
+//! random name, so that a series of short-lived writers still covers the whole archive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -17,9 +17,11 @@ use crate::retention::ArchiveLimits;
 use crate::snapshot;
 use crate::store::Store;
 
-/// The minimum size charged for a request, so that the rate limit also bounds the number of requests.
+/// The minimum number of bytes that one request counts for against the scrub's rate limit, so that the limit also
+/// bounds the number of requests.
 const MIN_REQUEST_BYTES: u64 = 64 << 10;
-/// After checking the whole archive, the scrub pauses for this multiple of the time that the check took, up to a day.
+/// After a pass over the whole archive, the scrub pauses for the pass's duration times this factor, but for at most a
+/// day.
 const PAUSE_TO_PASS_RATIO: u32 = 20;
 const MAX_PAUSE: Duration = Duration::from_secs(86_400);
 
@@ -44,7 +46,8 @@ pub(crate) struct ScrubState {
     last_step_end_and_bytes: (Duration, u64),
     pass_bytes: u64,
     unrepaired_objects: BTreeMap<ScrubFolder, BTreeSet<ObjectName>>,
-    /// The error that prevented an object or folder from being read in this pass.
+    /// The error that prevented an object or folder from being read in this pass of the scrub (the background check of
+    /// archived objects).
     error: Option<ArchiveError>,
 }
 
@@ -223,8 +226,8 @@ impl ArchiveSession<'_> {
         self.worker.status.lock().damaged_count += 1;
     }
 
-    /// Rebuilds a damaged object's content from the volume. Returns `None` unless the new content is valid for every
-    /// restore that would have used the damaged object.
+    /// Rebuilds the content of a damaged archive object from the volume. Returns `None` unless the new content is valid
+    /// for every restore that would have used the damaged object.
     fn rebuild_from_volume(&self, name: &ObjectName) -> Result<Option<Vec<u8>>> {
         let (follower, catalog) = (&self.worker.follower, &self.folder.catalog);
         Ok(match name.kind {

@@ -226,7 +226,8 @@ impl Family<'_, '_> {
         ddl.create_object(&row, oid, &ties)
     }
 
-    /// Whether a member is essential to its class. Other members belong to the family and can be dropped from it.
+    /// Whether an operator or support function is essential to its operator class. Non-essential members belong only to
+    /// the family and can be dropped from it.
     fn is_required_by_class(&self, class: &PgOpclass, slot: FamilyMemberKey, object: Oid) -> PgResult<bool> {
         let is_own_type = slot.operands == [class.opcintype; 2];
         Ok(match (IndexMethod::implementation_oid(self.method.oid), slot.is_operator) {
@@ -240,7 +241,7 @@ impl Family<'_, '_> {
         })
     }
 
-    /// Whether a class is being created and is the family's only class for its type.
+    /// Whether an operator class is being created and is the family's only class for its input type.
     fn is_new_class_the_only_one(&self) -> PgResult<bool> {
         let Some(new) = self.new_class.filter(|_| !is_built_in(self.oid)) else { return Ok(false) };
         let classes = self.scope.catalog().opclasses_of_method(self.method.oid)?;

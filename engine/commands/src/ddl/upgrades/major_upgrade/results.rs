@@ -1,5 +1,5 @@
-//! Immutable functions whose results differ between versions. A lookup would miss the rows that were indexed or
-//! partitioned by the old results.
+//! Finds uses of immutable functions whose results differ between major versions. After an upgrade, a lookup would miss
+//! the rows that were indexed or partitioned by the old results.
 
 use super::{DefinitionRow, scan_definition_rows};
 use redoubt_analyze::query::Expr;
@@ -25,7 +25,7 @@ const CHANGED_FUNCTIONS: &[(Behavior, &[Oid])] = &[
     (Behavior::IntervalWeeksAndQuarters, INTERVAL_EXTRACT_FUNCTIONS),
 ];
 
-/// Reports the indexes and partition keys that call one of the changed functions.
+/// Reports the indexes and partition keys that call a function whose results the upgrade changes.
 pub(super) fn blockers_from_changed_functions(
     scope: &StatementScope<'_>,
     upgrade: &MajorUpgrade,

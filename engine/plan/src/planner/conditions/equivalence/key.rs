@@ -38,7 +38,8 @@ impl Builder<'_> {
         Ok(Some(Equality { operator, left_type, right_type, families, hashable: facts.can_hash }))
     }
 
-    /// Returns the type by which an operator declared for `declared` compares an operand of type `actual`.
+    /// Returns the type that an operator actually compares. `declared` is the operator's declared operand type, and
+    /// `actual` is the operand's type, which is used if `declared` is polymorphic.
     pub(crate) fn compared_type(&self, declared: Oid, actual: Oid) -> PgResult<Oid> {
         self.base_type(if is_polymorphic(declared) { actual } else { declared })
     }
@@ -57,8 +58,8 @@ impl Builder<'_> {
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit: false })
     }
 
-    /// Returns the comparison for hash keys of two types. It uses the operator's type, or the operator's function if
-    /// the two types differ.
+    /// Returns the comparison for hash keys of the types `left` and `right`. If they are the same, it is the comparison
+    /// of the operator's type. Otherwise it calls the operator's function.
     pub(crate) fn key_equality(
         &mut self,
         operator: Oid,

@@ -43,7 +43,7 @@ pub(super) fn divide_into_chains(
     Ok(lists.iter().map(|list| build_chain(sets, list, wanted)).collect())
 }
 
-/// Builds the chain of the sets in `list`, which begins with the smallest.
+/// Builds a chain of nested grouping sets from the set numbers in `list`, which begins with the smallest set.
 fn build_chain(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
     let mut chain = Chain::default();
     for &set in list {
@@ -73,8 +73,8 @@ struct Matching {
 }
 
 impl Matching {
-    /// Computes a maximum matching of grouping sets, which must be sorted by ascending size. There are at most
-    /// thousands of sets, so their numbers are kept in bitmaps and no pairwise comparison is needed.
+    /// Computes a maximum matching of grouping sets with their subsets. The sets must be sorted by ascending size.
+    /// There are at most thousands of them, so bitmaps of set numbers are used instead of comparing every pair.
     fn compute(sets: &[RelSet]) -> PgResult<Matching> {
         let mut matching = Matching {
             matched_subset: vec![None; sets.len()],
@@ -101,7 +101,8 @@ impl Matching {
         Ok(matching)
     }
 
-    /// Matches `start` with a subset by a breadth-first search for an augmenting path, which may rematch other sets.
+    /// Extends the bipartite matching of grouping sets to their subsets, so that the set `start` is matched too. Uses a
+    /// breadth-first search for an augmenting path, which may rematch other sets.
     fn augment(&mut self, start: usize, subsets: &[RelSet]) {
         let mut reached = self.dead_ends.clone();
         let mut queue = VecDeque::from([start]);

@@ -34,17 +34,19 @@ struct RowsRule {
     hint: Arc<Hint>,
     tables: RelSet,
     correction: RowCorrection,
-    /// The factor by which the hint changed the row estimate for the join of exactly its tables.
+    /// The factor by which the `Rows` hint changed the row estimate of the join that consists of exactly the hint's
+    /// tables.
     factor: Option<f64>,
 }
 
-/// The join methods that have no cost penalty for one pair of inputs.
+/// The join methods that settings and hints allow for one pair of inputs. The others get a cost penalty.
 #[derive(Clone, Copy)]
 pub(crate) struct JoinMethods {
     pub allows_nested_loop: bool,
     pub allows_hash_join: bool,
     pub allows_merge_join: bool,
-    /// Whether a hint forces or forbids Memoize on the inner side.
+    /// `Some(true)` if a hint forces Memoize on the inner side, `Some(false)` if one forbids it, and `None` without a
+    /// hint.
     pub memoize_hint: Option<bool>,
 }
 
@@ -168,7 +170,7 @@ impl JoinHints {
     }
 }
 
-/// The joins of one level in a path, each with its method.
+/// Returns the joins in a path, each with its method. Joins of other query levels are left out.
 fn joins_in_path(top: &Path) -> Vec<(MethodSet, &JoinPath)> {
     let (mut open, mut joins) = (vec![top], Vec::new());
     while let Some(path) = open.pop() {
@@ -243,8 +245,8 @@ impl LevelPlanner<'_, '_> {
         self.plan_join_list(items)
     }
 
-    /// Builds the joins of a `Leading` hint that are possible among these sets, and replaces the two sides of each by
-    /// their join.
+    /// Builds those joins of a `Leading` hint that can be formed from the relation sets in `sets`. In `sets`, each join
+    /// replaces its two sides.
     #[cold]
     pub(crate) fn make_leading_joins(&mut self, sets: &mut Vec<RelSet>) -> PgResult<()> {
         let order = self.join_hints.as_ref().and_then(|hints| hints.order.as_ref());
@@ -311,7 +313,8 @@ impl LevelPlanner<'_, '_> {
         found
     }
 
-    /// Resolves each name to a relation of this level. Returns `None` if a name is missing, ambiguous or repeated.
+    /// Resolves each name in a hint to a relation of this query level. Returns `None` if a name is missing, ambiguous
+    /// or repeated.
     fn named_ranges(&self, hint: &Hint, names: &[String]) -> Option<Vec<usize>> {
         let mut ranges = Vec::new();
         for name in names {

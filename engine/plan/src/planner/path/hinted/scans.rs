@@ -1,4 +1,5 @@
-//! Applies scan hints. A hint for a partitioned table or an inheritance parent applies to all its member tables.
+//! Applies scan hints. A hint for a partitioned table or an inheritance parent applies to all its partitions or
+//! children.
 
 use crate::builder::Builder;
 use crate::hints::{Hint, HintKind, IndexNames, MethodSet};
@@ -24,8 +25,8 @@ pub(crate) struct ScanRule {
 }
 
 impl BaseRel {
-    /// Whether a scan method has no cost penalty for this relation. `is_enabled` is the session's setting for that
-    /// method.
+    /// Whether the hint allows a scan method for this relation, so that it gets no cost penalty. `is_enabled` is the
+    /// session's setting for that method.
     #[inline]
     pub(crate) fn allows_method(&self, method: MethodSet, is_enabled: bool) -> bool {
         self.scan_rule

@@ -10,7 +10,8 @@ pub(super) struct CandidatePaths {
 }
 
 impl CandidatePaths {
-    /// Whether the existing paths dominate every path that has these properties and at least these costs.
+    /// Whether the existing paths dominate every path that has the sort order and parameterization of `least`, and
+    /// costs at least as much.
     pub(super) fn would_reject(&self, least: &PathSummary<'_>) -> bool {
         let order = if least.required_outer.is_empty() { least.order } else { &[] };
         let mut cheaper =

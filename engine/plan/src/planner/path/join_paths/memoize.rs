@@ -8,8 +8,8 @@ use crate::planner::inspect;
 use crate::planner::path::upper;
 use redoubt_analyze::properties;
 
-/// The highest expected miss ratio for which a cache is used. The number of distinct keys is only an estimate, so the
-/// gain must be clear.
+/// The highest expected miss ratio for which a Memoize cache is used. The expected gain must be large, because the
+/// number of distinct keys is only an estimate.
 const MAX_MISS_RATIO: f64 = 0.5;
 /// The overhead of a cached row or key, in addition to its values.
 const ENTRY_OVERHEAD_BYTES: f64 = 64.0;
@@ -17,18 +17,18 @@ const ENTRY_OVERHEAD_BYTES: f64 = 64.0;
 /// The keys by which a Memoize node would cache the rows of one inner path.
 #[derive(Default)]
 pub(super) struct CacheKeys {
-    /// The key expressions. Empty if the path cannot be cached.
+    /// The expressions that form the Memoize cache key. Empty if the path's results cannot be cached.
     exprs: Vec<Expr>,
     /// The number of distinct keys, not limited by the number of outer rows.
     distinct_count: f64,
-    /// The size of the result for one key, or 0 if the results need not fit in the cache.
+    /// The size in bytes of the cached rows for one key, or 0 if it does not matter whether they fit in the cache.
     result_bytes: f64,
     first_row_only: bool,
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Returns the inner path under a Memoize node, with the cost of an average scan. `keys` stores the computed cache
-    /// keys, so that calls for other outer paths can reuse them.
+    /// Returns the inner path under a Memoize node, with the cost of an average scan. The cache keys are saved in
+    /// `keys` once computed, so that calls for other outer paths can reuse them.
     pub(super) fn memoize_path(
         &self,
         pair: &JoinPair<'_>,
@@ -73,7 +73,8 @@ impl LevelPlanner<'_, '_> {
         Ok(keys)
     }
 
-    /// The outer columns that a table's scan reads, if they have statistics.
+    /// Returns the Memoize keys for an inner table scan: the outer columns that it reads, provided that they have
+    /// statistics.
     fn scan_cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<CacheKeys> {
         let (true, Some(range)) = (self.is_table_scan(inner), inner.relids.singleton()) else {
             return Ok(CacheKeys::default());

@@ -10,8 +10,8 @@ use redoubt_analyze::query::SortGroup;
 use redoubt_analyze::visit;
 
 impl LevelPlanner<'_, '_> {
-    /// Returns the paths of each partitionwise part of the joined rows, or an empty list if the parts cannot be grouped
-    /// separately.
+    /// Returns the paths of each part (group of partitions) of the joined rows, or an empty list if the parts cannot be
+    /// grouped separately.
     pub(crate) fn parts_to_group(
         &self,
         group_by: &[SortGroup],
@@ -51,7 +51,8 @@ impl LevelPlanner<'_, '_> {
         Ok(Vec::new())
     }
 
-    /// Adds to `paths` the partitionwise groupings, which group each part of the input separately.
+    /// Adds to `paths` the partitionwise groupings, which group each part of the input (a set of partitions)
+    /// separately.
     pub(crate) fn add_partitionwise_grouping(
         &mut self,
         parts: Vec<Vec<Rc<Path>>>,

@@ -10,7 +10,8 @@ use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::path::join_search::LegalJoin;
 use crate::planner::path::partitionwise::matches_key_equality;
 
-/// The numbers of the left and right parts that are joined with each other in a partitionwise join.
+/// The indexes of the left and right parts (groups of partitions) that are joined with each other in a partitionwise
+/// join.
 type PartGroup = [Vec<usize>; 2];
 
 impl LevelPlanner<'_, '_> {
@@ -90,7 +91,7 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Combines some parts of a partitionwise relation into one relation.
+    /// Combines the parts (groups of partitions) of `of` that have the given `numbers` into one relation.
     fn combine_parts(&mut self, of: &PartitionedRel, numbers: &[usize]) -> PgResult<JoinRel> {
         let parts = Vec::from_iter(numbers.iter().map(|at| &of.parts[*at]));
         if let [only] = parts[..] {
@@ -106,8 +107,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Returns the pairs of a left and a right part whose rows may match. The list is empty unless the join equates two
-/// partition keys.
+/// Returns the pairs of parts (groups of partitions), one from each side of a join, whose rows may match. The list is
+/// empty unless the join equates two partition keys.
 fn overlapping_parts(
     builder: &Builder<'_>,
     sides: [&PartitionedRel; 2],
@@ -195,8 +196,8 @@ fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> 
     groups
 }
 
-/// Returns the partition keys of a partitionwise join's result. They are the keys of the sides that the join outputs,
-/// mapped to the parts of the join.
+/// Returns the partition keys of a partitionwise join's result. They are the keys of the sides whose columns the join
+/// outputs, with each partition mapped to the part of the join result that contains it.
 fn join_partition_keys(
     sides: [&PartitionedRel; 2],
     groups: &[PartGroup],

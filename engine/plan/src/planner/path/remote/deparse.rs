@@ -34,7 +34,8 @@ impl From<PgError> for NotShippable {
 
 pub(crate) type ShipResult<T = Sql> = Result<T, NotShippable>;
 
-/// Converts [`NotShippable::Local`] to `None`, and passes real errors on.
+/// Converts [`NotShippable::Local`] (the expression cannot be sent to the remote server) to `None`, and propagates real
+/// errors.
 pub(crate) fn if_shippable<T>(result: ShipResult<T>) -> PgResult<Option<T>> {
     match result {
         Ok(sent) => Ok(Some(sent)),
@@ -47,15 +48,16 @@ pub(crate) fn require(condition: bool) -> ShipResult<()> {
     if condition { Ok(()) } else { Err(NotShippable::Local) }
 }
 
-/// Deparses expressions for one position in a remote query.
+/// Deparses the expressions for one clause of a remote query.
 #[derive(Clone, Copy)]
 pub(crate) struct Deparser<'d> {
     pub builder: &'d Builder<'d>,
     /// The tables of the remote query.
     pub tables: &'d RelSet,
-    /// The range-table entries of the query level that have no current row when the scan starts.
+    /// The range-table entries of the query level that have no current row when the scan starts, so that their columns
+    /// cannot be sent as values.
     pub local_ranges: &'d RelSet,
-    /// Whether columns of other range-table entries may be sent as values.
+    /// Whether columns of relations outside the remote query may be sent as values.
     pub sends_outer_columns: bool,
     /// Whether the query may skip the expression, so that computing it in advance could raise a needless error.
     pub is_conditionally_evaluated: bool,
@@ -302,7 +304,7 @@ impl Deparser<'_> {
         self.deparse_all(&call.args)
     }
 
-    /// Whether the arguments read a remote column with this collation, and none with another.
+    /// Whether the arguments read a remote column that has `collation`, and no column that has a different collation.
     fn has_collation_of_columns(self, args: &[Expr], collation: Oid) -> bool {
         let (mut has_column, mut agrees) = (false, true);
         for arg in args {

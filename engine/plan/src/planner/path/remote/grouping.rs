@@ -11,7 +11,7 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// Makes the path that groups the level's rows remotely, if one server has them all.
+    /// Makes the path that groups this query level's rows on a remote server, if its whole FROM can run on that server.
     pub(crate) fn remote_grouping_path(&self, spec: &Rc<AggregateSpec>) -> PgResult<Option<Rc<Path>>> {
         let Some((input, remote)) = self.remote_query_for_rel(&self.from_rels) else { return Ok(None) };
         let Some(grouped) = if_shippable(self.remote_grouping(remote, spec))? else { return Ok(None) };

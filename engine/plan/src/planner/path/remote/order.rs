@@ -14,7 +14,8 @@ use redoubt_error::PgResult;
 use std::rc::Rc;
 
 impl LevelPlanner<'_, '_> {
-    /// Returns a path with ORDER BY in its remote query, if it has such a query and all keys can be sent.
+    /// Returns a copy of the path with ORDER BY added to its remote query, if it has a remote query and all sort keys
+    /// can be sent to the server.
     pub(crate) fn remote_sort_path(&self, path: &Rc<Path>, order: &[PathKey]) -> PgResult<Option<Rc<Path>>> {
         if_shippable(self.extend_remote_query(path, &|scan, remote| {
             let mut classes = order
@@ -68,7 +69,8 @@ impl LevelPlanner<'_, '_> {
         Ok(if_shippable(moved)?.unwrap_or(limit))
     }
 
-    /// Applies `extend` to the remote query of a path. The query may be below local steps that do not remove any rows.
+    /// Applies `extend` to the remote query of a path. The remote query may be below locally executed path nodes,
+    /// provided that they remove no rows.
     fn extend_remote_query(
         &self,
         path: &Rc<Path>,

@@ -365,8 +365,8 @@ impl Builder<'_> {
         }))
     }
 
-    /// Compiles an aggregate that is used as a window function. `moves` says that the start of the frame moves, so that
-    /// rows leave it.
+    /// Compiles an aggregate that is used as a window function. `moves` is true if the start of the frame moves, so
+    /// that rows leave the frame.
     pub(super) fn compile_window_aggregate(
         &mut self,
         call: &WindowFunc,

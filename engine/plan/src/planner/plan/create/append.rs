@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(super) type ColumnsByRange = HashMap<usize, Vec<(i16, Slot)>>;
 
 impl Builder<'_> {
-    /// Creates an Append node. If a FROM item has a single member table, its scan is returned without one.
+    /// Creates an Append node. If a FROM item has only one table to scan, that scan is returned without an Append.
     pub(super) fn create_append(
         &mut self,
         level: &Level,
@@ -41,7 +41,7 @@ impl Builder<'_> {
         Ok(self.add_node(NodeKind::Append { children, range: item, pruning }))
     }
 
-    /// Creates the scans of a FROM item's member tables, and the run-time pruning among them.
+    /// Creates the scans of a FROM item's partitions or inheritance children, and the run-time pruning among them.
     fn create_member_scans(
         &mut self,
         level: &Level,
@@ -94,8 +94,8 @@ impl Builder<'_> {
         })))
     }
 
-    /// Inserts a Result node to compute expressions over the rows of an inheritance tree, as PostgreSQL does. The new
-    /// upper node keeps the number `id`.
+    /// Inserts a Result node to compute expressions over the rows of an inheritance tree, as PostgreSQL does. The
+    /// Result node takes over the node ID `id`.
     pub(super) fn add_result_above_inheritance_scan(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
         let item = match &node.kind {
@@ -118,7 +118,7 @@ impl Builder<'_> {
     }
 }
 
-/// Returns the conversion of a member table's whole row to the parent's row type, if the whole row is referenced.
+/// Returns the conversion of a child table's whole row to the parent's row type, if the whole row is referenced.
 pub(super) fn parent_row_mapping(
     inherited: &ChildColumns,
     columns: &ColumnsByRange,
@@ -129,8 +129,8 @@ pub(super) fn parent_row_mapping(
     })
 }
 
-/// Returns the columns that a member table's scan produces: the parent's referenced columns under the member's
-/// attribute numbers, and its own referenced columns.
+/// Returns the columns that the scan of a partition or child table produces: those referenced through the parent, under
+/// the child's attribute numbers, and those referenced on the child itself.
 pub(super) fn member_columns(
     inherited: &ChildColumns,
     range: usize,

@@ -53,8 +53,8 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// Adds LIMIT 1 to the remote query if the node has no local filter. Within a savepoint, all rows would otherwise
-    /// be fetched.
+    /// Adds LIMIT 1 to the remote query if the node has no local filter. Without it, a scan that runs inside a
+    /// savepoint would fetch all rows.
     pub(crate) fn limit_remote_scan_to_one_row(&mut self, id: NodeId) {
         let node = self.node_mut(id);
         if node.filter.is_none()

@@ -186,7 +186,8 @@ impl Builder<'_> {
         is_exact.then(|| ExactSearch { columns: Box::default(), verifies_with_recheck })
     }
 
-    /// Compiles the index conditions as a filter on the row, for rows found through a lossy or outdated entry.
+    /// Compiles the index conditions as a filter on the row. The filter rechecks rows that were found through a lossy
+    /// or outdated index entry.
     pub(super) fn compile_recheck(&mut self, conditions: &[IndexClause]) -> PgResult<Filter> {
         let exprs: Vec<_> = conditions.iter().map(|condition| condition.clause.expr.clone()).collect();
         Ok(self.compile_filter(&exprs)?.unwrap_or_default())

@@ -425,7 +425,8 @@ impl Builder<'_> {
     }
 }
 
-/// Whether a query level ends with its scans and joins, or is a UNION ALL.
+/// Whether a query level's top path is a scan, a join or a UNION ALL, with no step such as sorting, grouping or
+/// projection above it.
 fn has_no_upper_steps(path: &Path) -> bool {
     if let PathKind::Remote(remote) = &path.kind {
         return remote.targets.is_empty() && remote.limit_clauses.is_empty();

@@ -134,7 +134,7 @@ impl Plan {
     }
 }
 
-/// Records in the index scans below a node that only this fraction of its rows will be read.
+/// Records, in the index scans below a node, that only `fraction` of the node's rows is expected to be read.
 fn record_expected_fraction(plan: &mut Plan, id: NodeId, fraction: f64) {
     let inputs = match &mut plan.nodes[id.index()].kind {
         NodeKind::IndexScan(scan) => {

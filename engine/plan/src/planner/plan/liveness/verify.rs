@@ -1,7 +1,8 @@
 //! The plan verifier (`redoubt.verify_plans`). It checks that every node of a finished plan gets the columns, row marks
 //! and order that it needs.
 //!
-//! A slot that nothing supplies still holds NULL or an earlier row's value, so such a plan would run without an error.
+//! Without this check, a faulty plan would run without an error, because a slot that nothing supplies still holds NULL
+//! or an earlier row's value.
 
 mod order;
 #[cfg(test)]
@@ -78,7 +79,8 @@ impl Verifier<'_> {
         self.check_slots_supplied(root, columns.iter().copied(), &self.supplied_slots(root, outer)?)
     }
 
-    /// Returns the slots that hold valid values once a node has returned a row, given the slots supplied from outside.
+    /// Returns the slots that hold valid values once a node has returned a row. `outer` has the slots that are filled
+    /// outside the node's subtree.
     fn supplied_slots(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let (node, PhaseEffects { row_production, filter_and_projection }) =
             (&self.plan.nodes[id.index()], &self.phases[id.index()]);
@@ -195,7 +197,8 @@ impl Verifier<'_> {
     }
 }
 
-/// Whether a node replaces relations that are known to have no rows.
+/// Whether a node is a Result with a constant-false filter, which stands in for relations that are known to have no
+/// rows.
 fn replaces_empty_relations(kind: &NodeKind) -> bool {
     let is_false = |expr: &Expr| matches!(expr, Expr::Const { value: Datum::Bool(false), .. });
     matches!(kind, NodeKind::Result { child: None, one_time_filter: Some(once) } if once.exprs.iter().any(is_false))

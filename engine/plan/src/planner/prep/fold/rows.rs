@@ -32,7 +32,7 @@ impl Builder<'_> {
         Ok(Some(Expr::Const { value: Datum::Record(Arc::new(record)), ty }))
     }
 
-    /// Applies `split_row_constructors` to the target list and HAVING.
+    /// Applies `split_row_constructors` to the target list and HAVING, unless the query has grouping sets.
     pub(crate) fn split_output_rows(&self, query: &mut Query) -> PgResult<()> {
         if query.grouping_sets.is_none() {
             for expr in query.target_list.iter_mut().map(|entry| &mut entry.expr).chain(&mut query.having) {

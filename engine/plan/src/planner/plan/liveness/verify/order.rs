@@ -171,7 +171,7 @@ fn index_order(scan: &IndexScan) -> Option<Vec<OrderKey>> {
     Some(keys.collect())
 }
 
-/// Slots that may hold equal values, as a union-find forest.
+/// Groups of slots that may hold equal values, stored as a union-find forest.
 struct SlotClasses {
     parents: Vec<Slot>,
     /// The slot of each column, by range-table entry and attribute number, including those of inheritance children.
@@ -306,8 +306,8 @@ impl SlotClasses {
         slot
     }
 
-    /// Maps each key of an order to its class of equal slots. Keys that are repeated, computed, constant, or supplied
-    /// by the `outer` row are omitted.
+    /// Maps each key of a sort order to the class of slots that are known to equal it. Keys that are repeated,
+    /// computed, constant, or supplied by the `outer` row are omitted.
     fn significant_keys(&self, order: &[OrderKey], outer: &SlotSet) -> Vec<OrderKey> {
         let is_left_out = |slot: &Slot| {
             !self.uncomputed_slots.contains(*slot)
