@@ -132,7 +132,7 @@ pub(crate) fn run(hangups: SighupBlockGuard) -> ExitCode {
         .with(log_files::LogFileLayer)
         .with(crate::instance::events::EventLayer)
         .init();
-    program::apply_mapping_limits();
+    program::apply_memory_ulimits();
     let is_member = matches!(
         arguments.command,
         Command::Start(_) | Command::Node(_) | Command::Writer(_) | Command::Reader(_)

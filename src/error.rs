@@ -52,7 +52,7 @@ pub(crate) enum Error {
     #[error("a failover is in progress")]
     FailoverUnderWay,
     #[error("there is no reader to fail over to")]
-    NoReader,
+    NoReaderToPromote,
     #[error("the new binary has {installed}, and the cluster {running}; stop it to upgrade")]
     IncompatibleFormats { installed: String, running: String },
     /// A standby may be missing commits of its primary, for the wrapped reason.
@@ -69,7 +69,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     Remote(#[from] RemoteError),
     #[error("could not start threads: {0}")]
-    Threads(io::Error),
+    ThreadSpawn(io::Error),
     /// An error with a description of what was being done. See [`Context`].
     #[error("{context}: {source}")]
     Context { context: String, source: Box<Error> },
@@ -165,7 +165,7 @@ impl Error {
             | Self::FailoverUnderWay
             | Self::NoResponse(_)
             | Self::NotRunning { .. }
-            | Self::NoReader
+            | Self::NoReaderToPromote
             | Self::UnresolvedHost(_)
             | Self::Archive(ArchiveError::Store { .. })
             | Self::Metadata(MetadataError::Failed(_))

@@ -42,7 +42,7 @@ pub(crate) struct Options {
     pub source: ConnectionInfo,
     pub target: ConnectionInfo,
     /// The connection parameters with which the target's subscription connects to the source.
-    pub subscription: ConnectionInfo,
+    pub subscription_connection: ConnectionInfo,
     /// The connection with which the source reaches the target, for reverse replication.
     pub reverse_connection: ConnectionInfo,
     pub with_reverse_replication: bool,
@@ -51,7 +51,7 @@ pub(crate) struct Options {
     pub recopy: bool,
     pub jobs: usize,
     pub exclude: Vec<String>,
-    pub assume: Vec<String>,
+    pub assumed_objects: Vec<String>,
     pub pg_dump: Option<PathBuf>,
 }
 
@@ -60,11 +60,11 @@ impl Options {
         Options {
             source: self.target.clone(),
             target: self.source.clone(),
-            subscription: self.reverse_connection.clone(),
-            reverse_connection: self.subscription.clone(),
+            subscription_connection: self.reverse_connection.clone(),
+            reverse_connection: self.subscription_connection.clone(),
             is_reversed: !self.is_reversed,
             exclude: Vec::new(),
-            assume: Vec::new(),
+            assumed_objects: Vec::new(),
             pg_dump: self.pg_dump.clone(),
             ..*self
         }
@@ -123,7 +123,7 @@ pub(crate) fn cut_over(options: &Options) -> Result<cutover::VerificationSummary
     }
     // An event trigger that logs the cleanup would change rows that have already been compared.
     import.source.disable_event_triggers()?;
-    import.clean_up(&schema.pending(&import.journal, Stage::EventTrigger..))?;
+    import.clean_up(&schema.pending_entries(&import.journal, Stage::EventTrigger..))?;
     Ok(compared.summary(report))
 }
 
@@ -224,10 +224,10 @@ impl<'a> Import<'a> {
         }
         // Of the objects added since the import began, those that depend on rows are deferred until the cutover.
         let last_stage = if is_following { Stage::Definition } else { Stage::Attachment };
-        self.create_entries(&schema.pending(&self.journal, ..=last_stage))?;
+        self.create_entries(&schema.pending_entries(&self.journal, ..=last_stage))?;
         // A setting may name an object, such as a text search configuration.
         self.target_settings = self.target.with_transaction(|target| self.settings.accepted_by(target))?;
-        self.configure_worker(true)?;
+        self.configure_apply_worker(true)?;
         if !is_subscribed {
             self.subscribe(&tables)?;
         }
@@ -295,7 +295,7 @@ impl<'a> Import<'a> {
         self.unpublish()?;
         self.target.run("BEGIN")?;
         self.unsubscribe()?;
-        self.configure_worker(false)?;
+        self.configure_apply_worker(false)?;
         self.target.run(journal::DROP_JOURNAL_SQL)?;
         event_triggers
             .iter()

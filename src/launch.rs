@@ -22,7 +22,7 @@ use redoubt_quic::MemberName;
 /// Runs all members of a directory, or `only` one member of a multi-process cluster, until it is signalled to stop.
 pub(crate) fn start(start: &ServerOptions, joining: &JoinOptions, only: Option<MemberName>) -> Result<()> {
     init::run_as_init_if_pid_1()?;
-    signals::allow_stop_while_starting();
+    signals::exit_on_stop_during_startup();
     staging::check_no_unfinished_attempt(&start.directory)?;
     supervisor_requests::run(start, |start| {
         dependencies::wait_for_metadata(joining, &start.directory, MemberKind::Instance)?;
@@ -52,6 +52,6 @@ pub(crate) fn start(start: &ServerOptions, joining: &JoinOptions, only: Option<M
 
 /// Runs an instance in the role that its router assigns.
 pub(crate) fn run_instance(options: &cluster::InstanceOptions) -> Result<()> {
-    signals::allow_stop_while_starting();
+    signals::exit_on_stop_during_startup();
     cluster::run_instance(options, admin::ADMIN_SERVICES)
 }

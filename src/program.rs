@@ -44,7 +44,7 @@ pub(crate) fn raise_open_file_limit() {
 }
 
 /// Returns the limits of `ulimit -d` and `ulimit -v`, in bytes.
-pub(crate) fn mapping_limits() -> [Option<u64>; 2] {
+pub(crate) fn memory_ulimits() -> [Option<u64>; 2] {
     [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current)
 }
 
@@ -53,10 +53,10 @@ pub(crate) fn mapping_limits() -> [Option<u64>; 2] {
 /// By default jemalloc keeps freed memory mapped, and the C library maps 64 MB for each of many threads, all of which
 /// counts against those limits. Both allocators read their options before `main`, so the process re-executes itself
 /// once to change the options.
-pub(crate) fn apply_mapping_limits() {
+pub(crate) fn apply_memory_ulimits() {
     const JEMALLOC_CONF_ENV_VAR: &str = "_RJEM_MALLOC_CONF";
     const UNMAP_FREED_OPTION: &str = "retain:false";
-    let (limits, options) = (mapping_limits(), std::env::var(JEMALLOC_CONF_ENV_VAR).unwrap_or_default());
+    let (limits, options) = (memory_ulimits(), std::env::var(JEMALLOC_CONF_ENV_VAR).unwrap_or_default());
     if options.contains(UNMAP_FREED_OPTION) {
         redoubt_functions::memory::set_mapping_limits(limits);
     } else if limits != [None; 2]

@@ -113,7 +113,7 @@ pub(crate) async fn on_reload(mut reload: impl FnMut()) {
 
 /// Makes SIGINT and SIGTERM exit the process successfully until [`wait_for_stop_signal`] is listening. Startup may wait
 /// indefinitely, for etcd or for storage nodes, and is safe to interrupt anywhere, so the process exits at once.
-pub(crate) fn allow_stop_while_starting() {
+pub(crate) fn exit_on_stop_during_startup() {
     LazyLock::force(&IS_STARTING);
 }
 

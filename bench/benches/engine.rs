@@ -59,7 +59,7 @@ fn insert_committed_row(table: &BenchTable) -> Tid {
 
 /// Measures an MTR that latches one page, changes eight bytes and appends the log record.
 #[divan::bench]
-fn mtr(bencher: Bencher<'_, '_>) {
+fn mini_transaction(bencher: Bencher<'_, '_>) {
     let table = create_table();
     let space = table.engine.pool();
     let id = PageId::new(1 << 20);
@@ -81,7 +81,7 @@ fn mtr(bencher: Bencher<'_, '_>) {
 }
 
 /// Returns an eight-byte key in the order-preserving encoding.
-fn key(number: u64) -> [u8; 8] {
+fn index_key(number: u64) -> [u8; 8] {
     number.to_be_bytes()
 }
 
@@ -93,7 +93,7 @@ fn create_index() -> (Arc<Engine>, Arc<BTree>) {
     let (engine, _volume) = Engine::in_memory().expect("an engine");
     let tree = engine.create_btree(RelNode(30_000), Xid::INVALID).expect("an index");
     for number in 0..INDEX_ENTRY_COUNT {
-        tree.insert(&key(number * 2), tid_for_number(number), b"").expect("inserted");
+        tree.insert(&index_key(number * 2), tid_for_number(number), b"").expect("inserted");
     }
     (engine, tree)
 }
@@ -109,7 +109,7 @@ fn btree_search(bencher: Bencher<'_, '_>) {
     let (_engine, tree) = create_index();
     let mut number = 1;
     bencher.bench_local(|| {
-        let wanted = key(next_random(&mut number) % INDEX_ENTRY_COUNT * 2);
+        let wanted = index_key(next_random(&mut number) % INDEX_ENTRY_COUNT * 2);
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::prefix(&wanted));
         scan.next(Direction::Forward).expect("read").expect("the key is there").tid
     });
@@ -122,7 +122,7 @@ fn btree_insert(bencher: Bencher<'_, '_>) {
     bencher.bench_local(|| {
         count += 1;
         // The key falls between two existing keys. The TIDs differ, so that no entry is inserted twice.
-        let between = key(next_random(&mut number) % INDEX_ENTRY_COUNT * 2 + 1);
+        let between = index_key(next_random(&mut number) % INDEX_ENTRY_COUNT * 2 + 1);
         tree.insert(&between, tid_for_number(INDEX_ENTRY_COUNT + count), b"").expect("inserted");
     });
 }

@@ -36,7 +36,7 @@ impl Durability for InstantDurability {
 struct NullClient;
 
 impl ResponseSink for NullClient {
-    fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
+    fn flush_blocking(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         buffer.clear();
         Ok(())
     }
@@ -117,7 +117,7 @@ fn statement_cache_miss(bencher: Bencher<'_, '_>) {
 
 /// Measures only the normalisation of a statement: tokenising the text and extracting its literals.
 #[divan::bench]
-fn normalise(bencher: Bencher<'_, '_>) {
+fn normalise_statement(bencher: Bencher<'_, '_>) {
     let text = "SELECT abalance FROM accounts WHERE aid = 4711;";
     bencher.bench_local(|| redoubt_sql::normalise(divan::black_box(text)).expect("one statement"));
 }

@@ -32,7 +32,7 @@ fn record_header(lsn: u64, page: PageId) -> RecordHeader {
     }
 }
 
-fn encoded(lsn: u64, page: PageId, ops: &[Op<'_>]) -> Vec<u8> {
+fn encoded_record(lsn: u64, page: PageId, ops: &[Op<'_>]) -> Vec<u8> {
     let (mut buffer, mut out) = (OpsBuf::new(), Vec::new());
     ops.iter().for_each(|op| buffer.push(op));
     encode_record(&record_header(lsn, page), buffer.as_bytes(), &mut out);
@@ -45,7 +45,7 @@ fn heap_page() -> Page {
     let row = [7; 100];
     let mut ops = vec![Op::Initialise { kind: PageKind::new(1), special: &[] }];
     ops.extend((0..60).map(|slot| Op::InsertItem { slot, bytes: &row, shifts_slots: false }));
-    let record = encoded(1, page.page_id(), &ops);
+    let record = encoded_record(1, page.page_id(), &ops);
     apply(&mut page, &decode(&record)).expect("a good record");
     page
 }
@@ -58,7 +58,7 @@ fn decode(bytes: &[u8]) -> RecordRef<'_> {
 #[divan::bench]
 fn apply_patch(bencher: Bencher<'_, '_>) {
     let page = heap_page();
-    let record = encoded(
+    let record = encoded_record(
         2,
         page.page_id(),
         &[Op::PatchBytes { target: PatchTarget::Slot(30), offset: 16, bytes: &[1; 8] }],
@@ -75,11 +75,11 @@ fn apply_hot_update(bencher: Bencher<'_, '_>) {
         Op::PatchBytes { target: PatchTarget::Slot(30), offset: 4, bytes: &[1; 12] },
         Op::InsertItem { slot: 60, bytes: &row, shifts_slots: false },
     ];
-    let record = encoded(2, page.page_id(), &ops);
+    let record = encoded_record(2, page.page_id(), &ops);
     bencher.with_inputs(|| page.clone()).bench_refs(|page| apply(page, &decode(&record)).expect("applied"));
 }
 
-fn address(segment: u64) -> Address {
+fn segment_address(segment: u64) -> Address {
     Address { pg: GROUP, segment: SegmentId::new(segment) }
 }
 
@@ -105,10 +105,10 @@ fn connected_writer() -> WriterCore {
         max_straggler_bytes: 1 << 20,
     });
     for segment in 1..=6 {
-        core.on_connected(address(segment));
-        assert!(matches!(core.poll_send(address(segment)), Some(Message::StatusRequest(_))));
+        core.on_connected(segment_address(segment));
+        assert!(matches!(core.poll_send(segment_address(segment)), Some(Message::StatusRequest(_))));
         core.on_message(&Message::Status(Status {
-            from: address(segment),
+            from: segment_address(segment),
             request: RequestId::new(1),
             volume_epoch: EPOCH,
             history_epoch: EPOCH,
@@ -138,10 +138,10 @@ fn quorum_step(bencher: Bencher<'_, '_>) {
         let cpl = core.append(budget, [record].into_iter(), |_, _| {}).cpl;
         let mut moved = 0;
         for segment in 1..=6 {
-            while let Some(message) = core.poll_send(address(segment)) {
+            while let Some(message) = core.poll_send(segment_address(segment)) {
                 divan::black_box(message);
             }
-            let ack = AppendAck { from: address(segment), volume_epoch: EPOCH, scl: cpl };
+            let ack = AppendAck { from: segment_address(segment), volume_epoch: EPOCH, scl: cpl };
             moved += u32::from(core.on_ack(&ack) == WriterEvent::VdlAdvanced);
         }
         assert_eq!((moved, core.vdl()), (1, cpl));

@@ -31,7 +31,7 @@ fn parse_stat(line: &str) -> Option<ProcessStat> {
     Some(ProcessStat { parent_pid: u32::try_from(number(1)?).ok()?, cpu_ticks })
 }
 
-fn all_stats() -> HashMap<u32, ProcessStat> {
+fn all_process_stats() -> HashMap<u32, ProcessStat> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     pids.filter_map(|pid| Some((pid, parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?)))
@@ -40,7 +40,7 @@ fn all_stats() -> HashMap<u32, ProcessStat> {
 
 /// Returns the IDs of a process and all its descendants.
 pub fn process_tree(root: u32) -> Vec<u32> {
-    process_tree_from_stats(&all_stats(), root)
+    process_tree_from_stats(&all_process_stats(), root)
 }
 
 fn process_tree_from_stats(stats: &HashMap<u32, ProcessStat>, root: u32) -> Vec<u32> {
@@ -56,7 +56,7 @@ fn process_tree_from_stats(stats: &HashMap<u32, ProcessStat>, root: u32) -> Vec<
 
 /// Returns the resource usage of the processes in `roots` and their descendants.
 pub fn resource_usage(roots: &[u32]) -> ResourceUsage {
-    let stats = all_stats();
+    let stats = all_process_stats();
     let mut used = ResourceUsage::default();
     for pid in roots.iter().flat_map(|root| process_tree_from_stats(&stats, *root)) {
         let ticks = stats.get(&pid).map_or(0, |stat| stat.cpu_ticks);
@@ -70,7 +70,7 @@ pub fn resource_usage(roots: &[u32]) -> ResourceUsage {
 /// Returns the memory of the processes in `roots` and their descendants, in KiB: the sum of their anonymous memory,
 /// plus the largest amount of shared memory in any one of them.
 pub fn memory_kb(roots: &[u32]) -> u64 {
-    let stats = all_stats();
+    let stats = all_process_stats();
     let (mut own, mut shared) = (0, 0);
     for pid in roots.iter().flat_map(|root| process_tree_from_stats(&stats, *root)) {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();

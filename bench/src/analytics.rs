@@ -98,7 +98,7 @@ pub fn run(
     let dir = first.home.with_file_name("analytics");
     let explain = |error: std::io::Error| format!("{}: {error}", dir.display());
     std::fs::create_dir_all(&dir).and_then(|()| (workload.generate)(&dir)).map_err(explain)?;
-    all.iter().try_for_each(|peer| load(suite, peer, workload, &dir))?;
+    all.iter().try_for_each(|peer| load_workload(suite, peer, workload, &dir))?;
     let home = first.home.with_file_name("readers");
     let mut passes = PassRunner { suite, workload, expected_rows: HashMap::new(), outcomes: Vec::new() };
     for peer in peers.iter_mut().filter(|peer| takes_part(peer)) {
@@ -183,7 +183,7 @@ impl PassRunner<'_> {
     fn run_reader_passes(&mut self, home: &Path, dir: &Path) -> Result<(), String> {
         let settings = [format!("--readers={}", READER_PASS_NAMES.len()), "redoubt.metrics_address=".into()];
         let peer = TestedServer::start(ServerKind::MultiProcess, self.suite, home, &settings)?;
-        load(self.suite, &peer, self.workload, dir)?;
+        load_workload(self.suite, &peer, self.workload, dir)?;
         peer.run_sql(self.suite, "SET synchronous_commit = remote_apply; CREATE TABLE loaded ()")?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         for at in 0..READER_PASS_NAMES.len() {
@@ -254,7 +254,7 @@ impl PassRunner<'_> {
     }
 }
 
-fn load(suite: &Suite, peer: &TestedServer, workload: &Workload, dir: &Path) -> Result<(), String> {
+fn load_workload(suite: &Suite, peer: &TestedServer, workload: &Workload, dir: &Path) -> Result<(), String> {
     peer.run_sql(
         suite,
         &format!("DROP TABLE IF EXISTS {}; {}", workload.tables.join(", "), workload.schema),

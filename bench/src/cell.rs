@@ -27,7 +27,7 @@ pub const SCRIPTED_LOADS: [&str; 3] = ["tpcc", "queue", "hot-row"];
 pub const HIGH_CLIENT_COUNT: u32 = 5000;
 
 /// The benchmark cases that `--only headline` selects, over which the geometric mean is taken.
-pub const HEADLINE_CELLS: [BenchmarkCase; 8] = [
+pub const HEADLINE_CASES: [BenchmarkCase; 8] = [
     BenchmarkCase::with_prepared_protocol(Load::Tpcb, 1),
     BenchmarkCase::with_prepared_protocol(Load::Tpcb, 8),
     BenchmarkCase::with_prepared_protocol(Load::Tpcb, 64),
@@ -40,7 +40,7 @@ pub const HEADLINE_CELLS: [BenchmarkCase; 8] = [
 
 /// The benchmark cases that `--only contended` selects. They include TPC-B with 64 clients, as the baseline against
 /// which the case with `HIGH_CLIENT_COUNT` clients is compared.
-const CONTENDED_CELLS: [BenchmarkCase; 6] = [
+const CONTENDED_CASES: [BenchmarkCase; 6] = [
     BenchmarkCase::with_prepared_protocol(Load::Scripted("tpcc"), 8),
     BenchmarkCase::with_prepared_protocol(Load::Scripted("queue"), 8),
     BenchmarkCase::with_prepared_protocol(Load::Scripted("hot-row"), 8),
@@ -172,7 +172,7 @@ impl BenchmarkPlan {
 
     /// Returns the benchmark cases to run: those whose names contain one of the words in `only`, or all if there are no
     /// such words. Words that name servers are ignored.
-    pub fn cells(&self, only: &[String]) -> Vec<BenchmarkCase> {
+    pub fn selected_cases(&self, only: &[String]) -> Vec<BenchmarkCase> {
         let (loads, protocols, clients): (&[Load], &[Protocol], &[u32]) = if self.is_quick {
             (&[Load::Tpcb, Load::Select], &[Protocol::Simple, Protocol::Prepared], &[8, 32])
         } else {
@@ -213,7 +213,7 @@ impl BenchmarkPlan {
             let load = Load::Sysbench(script);
             cells.push(BenchmarkCase { load, protocol: Protocol::Prepared, clients: 8, idle_sessions: 0 });
         }
-        for cell in HEADLINE_CELLS.into_iter().chain(CONTENDED_CELLS) {
+        for cell in HEADLINE_CASES.into_iter().chain(CONTENDED_CASES) {
             if !self.is_quick && !cells.contains(&cell) {
                 cells.push(cell);
             }
@@ -222,8 +222,8 @@ impl BenchmarkPlan {
             let name = format!("{cell}/");
             words.is_empty()
                 || words.iter().any(|word| match word.as_str() {
-                    "headline" => HEADLINE_CELLS.contains(cell),
-                    "contended" => CONTENDED_CELLS.contains(cell),
+                    "headline" => HEADLINE_CASES.contains(cell),
+                    "contended" => CONTENDED_CASES.contains(cell),
                     _ => name.contains(&format!("{word}/")),
                 })
         };
@@ -246,7 +246,8 @@ mod tests {
         let check = |quick: bool, only: &[&str], expect: &str| {
             let only: Vec<String> = only.iter().map(|word| word.to_string()).collect();
             let plan = BenchmarkPlan::new(quick, None, None, None, &[]);
-            let cells: Vec<String> = plan.cells(&only).iter().map(BenchmarkCase::to_string).collect();
+            let cells: Vec<String> =
+                plan.selected_cases(&only).iter().map(BenchmarkCase::to_string).collect();
             assert_eq!(cells.join(" "), expect, "{only:?}");
         };
         check(true, &["tpcb/simple"], "tpcb/simple/8 tpcb/simple/32");
@@ -256,8 +257,14 @@ mod tests {
         check(false, &["select/prepared/8+2000idle"], "select/prepared/8+2000idle");
         check(false, &["oltp_delete", "bulk_insert"], "oltp_delete/prepared/8 bulk_insert/prepared/8");
         check(true, &["nothing"], "");
-        assert_eq!(BenchmarkPlan::new(false, None, None, None, &[]).cells(&[]).len(), 55);
-        assert_eq!(BenchmarkPlan::new(false, None, None, None, &[]).cells(&["headline".into()]).len(), 8);
-        assert_eq!(BenchmarkPlan::new(true, None, None, None, &[]).cells(&["pg-single".into()]).len(), 9);
+        assert_eq!(BenchmarkPlan::new(false, None, None, None, &[]).selected_cases(&[]).len(), 55);
+        assert_eq!(
+            BenchmarkPlan::new(false, None, None, None, &[]).selected_cases(&["headline".into()]).len(),
+            8
+        );
+        assert_eq!(
+            BenchmarkPlan::new(true, None, None, None, &[]).selected_cases(&["pg-single".into()]).len(),
+            9
+        );
     }
 }

@@ -17,18 +17,21 @@ const GROUP_GAP: f64 = 14.0;
 type NamedChart = (&'static str, String);
 
 /// Draws all charts of a run.
-pub fn draw_all(results: &Results) -> Vec<NamedChart> {
+pub fn draw_all_charts(results: &Results) -> Vec<NamedChart> {
     let tps = |cell: &str, peer| results.ratio(cell, peer, ServerKind::PgSingle, |m| m.tps);
     let cpu = |cell: &str, peer| results.spread(cell, peer, |m| m.cpu_us_per_transaction);
     let log = |cell: &str, peer| results.spread(cell, peer, |m| m.log_bytes_per_transaction);
     let wire = |cell: &str, peer| results.spread(cell, peer, |m| m.wire_bytes_per_transaction);
     let latency = |cell: &str, peer| results.spread(cell, peer, |m| m.latency_ms[2]);
     vec![
-        ("tps", draw(results, "Throughput against PostgreSQL alone, in the same round", "x", 2, &tps)),
-        ("cpu", draw(results, "Server processor time per transaction", "us", 0, &cpu)),
-        ("log", draw(results, "Log per transaction, counted once", "B", 0, &log)),
-        ("wire", draw(results, "Bytes over the network per transaction, clients and copies", "B", 0, &wire)),
-        ("p99", draw(results, "Latency that 99 of 100 transactions do not exceed", "ms", 1, &latency)),
+        ("tps", draw_chart(results, "Throughput against PostgreSQL alone, in the same round", "x", 2, &tps)),
+        ("cpu", draw_chart(results, "Server processor time per transaction", "us", 0, &cpu)),
+        ("log", draw_chart(results, "Log per transaction, counted once", "B", 0, &log)),
+        (
+            "wire",
+            draw_chart(results, "Bytes over the network per transaction, clients and copies", "B", 0, &wire),
+        ),
+        ("p99", draw_chart(results, "Latency that 99 of 100 transactions do not exceed", "ms", 1, &latency)),
     ]
 }
 
@@ -41,7 +44,7 @@ fn colour(peer: ServerKind) -> &'static str {
     }
 }
 
-fn draw(
+fn draw_chart(
     results: &Results,
     title: &str,
     unit: &str,

@@ -57,7 +57,7 @@ fn generate(path: &Path, columns: &[(String, String)]) -> std::io::Result<()> {
         let values = columns
             .iter()
             .zip(1..)
-            .map(|((name, kind), at)| generate_value(name, kind, row, mix(row << 8 | at)));
+            .map(|((name, kind), at)| generate_value(name, kind, row, scramble_bits(row << 8 | at)));
         writeln!(out, "\"{}\"", values.collect::<Vec<_>>().join("\",\""))?;
     }
     out.flush()
@@ -68,22 +68,23 @@ fn generate_value(name: &str, kind: &str, row: u64, random: u64) -> String {
     let among =
         |count: u64| ((random >> 11) as f64 / (1_u64 << 53) as f64 * (count as f64).ln()).exp() as u64 - 1;
     let once_in = |count: u64| random.is_multiple_of(count);
-    let words = |number: u64| format!("page {:x} of {}", mix(number) >> 16, number % 97);
-    let (day, second) = (1 + row * 31 / ROW_COUNT, mix(row) % 86_400);
+    let words = |number: u64| format!("page {:x} of {}", scramble_bits(number) >> 16, number % 97);
+    let (day, second) = (1 + row * 31 / ROW_COUNT, scramble_bits(row) % 86_400);
     match (name, kind) {
         ("watchid", _) => (random >> 1).to_string(),
         ("userid", _) if once_in(250_000) => "435090932899640449".into(),
         ("refererhash", _) if once_in(10) => "3594120000172545465".into(),
         ("urlhash", _) if once_in(10) => "2868770270353813622".into(),
-        ("counterid", _) => (62 + mix(row / 5_000) % 8 * (1 + among(300))).to_string(),
-        ("clientip", _) => (mix(among(5_000_000)) >> 34).to_string(),
+        ("counterid", _) => (62 + scramble_bits(row / 5_000) % 8 * (1 + among(300))).to_string(),
+        ("clientip", _) => (scramble_bits(among(5_000_000)) >> 34).to_string(),
         ("regionid" | "resolutionwidth" | "windowclientwidth" | "windowclientheight", _) => {
             among(2_000).to_string()
         }
         ("traficsourceid", _) => (among(10) as i64 - 1).to_string(),
         ("url" | "referer" | "originalurl", _) => {
             let page = among(5_000_000);
-            let site = if page % 500 == 499 { "google".into() } else { format!("site{}", mix(page) % 6) };
+            let site =
+                if page % 500 == 499 { "google".into() } else { format!("site{}", scramble_bits(page) % 6) };
             format!("http://www.{site}.example/{}/{}", page % 1_000, words(page).replace(' ', "-"))
         }
         ("title", _) => {
@@ -91,7 +92,7 @@ fn generate_value(name: &str, kind: &str, row: u64, random: u64) -> String {
         }
         ("searchphrase", _) if once_in(7) => words(among(2_000_000)),
         ("mobilephonemodel", _) if once_in(16) => format!("phone {}", among(100)),
-        (_, "bigint") => (mix(among(5_000_000)) >> 1).to_string(),
+        (_, "bigint") => (scramble_bits(among(5_000_000)) >> 1).to_string(),
         (_, "integer") => among(10_000).to_string(),
         (_, "smallint") => if once_in(8) { among(30) } else { 0 }.to_string(),
         (_, "date") => format!("2013-07-{day:02}"),
@@ -104,7 +105,7 @@ fn generate_value(name: &str, kind: &str, row: u64, random: u64) -> String {
 }
 
 /// Scrambles the bits of a number with SplitMix64's finaliser.
-fn mix(number: u64) -> u64 {
+fn scramble_bits(number: u64) -> u64 {
     let mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -45,7 +45,7 @@ pub fn measure(
     let start = |method: &str| {
         let peer =
             TestedServer::start(name, suite, &home.join(method), &[format!("redoubt.io_method={method}")])?;
-        pgbench::load(suite, &peer, scale).map(|_| peer)
+        pgbench::load_tables(suite, &peer, scale).map(|_| peer)
     };
     let peers = [start(METHODS[0])?, start(METHODS[1])?];
     let take = |peer, seconds| {

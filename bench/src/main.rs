@@ -123,7 +123,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         &arguments.kill_after_seconds,
     );
     let names: Vec<ServerKind> = ServerKind::selected_by_words(&arguments.only);
-    let mut cells: Vec<BenchmarkCase> = plan.cells(&arguments.only);
+    let mut cells: Vec<BenchmarkCase> = plan.selected_cases(&arguments.only);
     let workloads = arguments.tpch.iter().map(|scale_factor| tpch::workload(*scale_factor));
     let workloads: Vec<_> = workloads
         .chain(arguments.tpcds.iter().copied().map(tpcds::workload))
@@ -138,7 +138,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     let mut results = Results::open(&arguments.results, &plan, &suite.version, arguments.fresh)?;
     let sysbench = fetch_sysbench(&suite, &mut cells, &mut results)?;
     let home = ScratchDirectory::new()?;
-    let suite = postgres::make_accessible(suite, &home.0)?;
+    let suite = postgres::make_programs_accessible(suite, &home.0)?;
     if let Some(seconds) = arguments.sustained {
         let course = sustained::SustainedBenchmark {
             suite: &suite,
@@ -173,8 +173,8 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         if results.load_time(peer.name).is_none() {
             eprintln!("loading {} at scale {}", peer.name, plan.scale);
         }
-        let seconds = pgbench::load(&suite, peer, plan.scale)?;
-        results.record_load(peer, seconds)?;
+        let seconds = pgbench::load_tables(&suite, peer, plan.scale)?;
+        results.record_load_time(peer, seconds)?;
         for load in SCRIPTED_LOADS
             .into_iter()
             .filter(|load| cells.iter().any(|cell| cell.load == Load::Scripted(load)))
@@ -182,7 +182,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
             scripted::set_up(&suite, peer, load)?;
         }
     }
-    measure_cells(&suite, sysbench.as_ref(), &plan, &cells, &peers, &mut results)?;
+    measure_cases(&suite, sysbench.as_ref(), &plan, &cells, &peers, &mut results)?;
     measure_recoveries(&suite, &plan, &mut peers, &mut results)?;
     workloads.iter().try_for_each(|workload| {
         analytics::run(&suite, &mut peers, workload, arguments.readers, &mut results)
@@ -200,8 +200,11 @@ fn scenarios(arguments: &Arguments) -> impl Iterator<Item = (Scenario, ScenarioS
     let named =
         SCENARIOS.into_iter().filter(|scenario| arguments.only.iter().any(|word| word == scenario.name));
     named.map(|scenario| {
-        let default =
-            if arguments.quick { ScenarioSize { seconds: 1, rounds: 1, scale: 1 } } else { scenario.size };
+        let default = if arguments.quick {
+            ScenarioSize { seconds: 1, rounds: 1, scale: 1 }
+        } else {
+            scenario.default_size
+        };
         let size = ScenarioSize {
             seconds: arguments.seconds.unwrap_or(default.seconds),
             rounds: arguments.rounds.unwrap_or(default.rounds),
@@ -228,7 +231,7 @@ fn measure_recoveries(
                 continue;
             }
             eprintln!("kill -9 of {} after {seconds} s of load", peer.name);
-            let ready = recovery::measure(suite, peer, *seconds, plan.kill_test_clients)?;
+            let ready = recovery::measure_recovery(suite, peer, *seconds, plan.kill_test_clients)?;
             results.record_recovery(peer.name, *seconds, ready)?;
         }
     }
@@ -279,7 +282,7 @@ fn fetch_sysbench(
     }
 }
 
-fn measure_cells(
+fn measure_cases(
     suite: &Suite,
     sysbench: Option<&Sysbench>,
     plan: &BenchmarkPlan,
@@ -295,7 +298,7 @@ fn measure_cells(
             // work of the same other peer.
             for peer in peers.iter().cycle().skip(round as usize).take(peers.len()) {
                 let takes_part = cell.clients < HIGH_CLIENT_COUNT || peer.name.is_redoubt();
-                if takes_part && !results.has_round(cell, round, peer.name) {
+                if takes_part && !results.has_run_round(cell, round, peer.name) {
                     let progress = report::format_progress(done, total, measured_now, started.elapsed());
                     eprint!("\r\x1b[K{progress}  round {} {cell} {}", round + 1, peer.name);
                     let measured = Measurement::run(suite, sysbench, peer, cell, plan.seconds)?;

@@ -114,7 +114,7 @@ impl Measurement {
         drop(idle);
         let log_after = peer.log_bytes(suite)?;
         let run = run.and_then(|run| match cell.load {
-            Load::Scripted(load) => crate::scripted::check(suite, peer, load).map(|()| run),
+            Load::Scripted(load) => crate::scripted::check_consistency(suite, peer, load).map(|()| run),
             _ => Ok(run),
         });
         let (run, trouble) = match run {
@@ -131,7 +131,7 @@ impl Measurement {
             cpu_us_per_transaction: each(after.usage.cpu_us, before.usage.cpu_us),
             log_bytes_per_transaction: each(log_after, log_before),
             written_bytes_per_transaction: each(after.usage.written_bytes, before.usage.written_bytes),
-            wire_bytes_per_transaction: each(after.wire_bytes, before.wire_bytes),
+            wire_bytes_per_transaction: each(after.loopback_bytes, before.loopback_bytes),
             flushes_per_transaction: after
                 .flushes
                 .zip(before.flushes)
@@ -145,7 +145,7 @@ impl Measurement {
 /// A snapshot of the kernel's resource counters.
 struct KernelCounters {
     usage: ResourceUsage,
-    wire_bytes: u64,
+    loopback_bytes: u64,
     flushes: Option<u64>,
 }
 
@@ -153,7 +153,7 @@ impl KernelCounters {
     fn now(peer: &TestedServer, roots: &[u32]) -> KernelCounters {
         KernelCounters {
             usage: resource_usage(roots),
-            wire_bytes: loopback_bytes(),
+            loopback_bytes: loopback_bytes(),
             flushes: device_flushes(&peer.home),
         }
     }

@@ -11,7 +11,7 @@ use std::process::Stdio;
 use std::time::Instant;
 
 /// Fills the tables with `pgbench -i`. Returns the elapsed seconds.
-pub fn load(suite: &Suite, peer: &TestedServer, scale: u32) -> Result<f64, String> {
+pub fn load_tables(suite: &Suite, peer: &TestedServer, scale: u32) -> Result<f64, String> {
     let started = Instant::now();
     let mut command = suite.program_command("pgbench");
     command.args(["-i", "-q", "-s", &scale.to_string()]).args(connection_arguments(peer));

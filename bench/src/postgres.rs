@@ -35,7 +35,7 @@ impl Postgres {
         }
         let mut settings: Vec<String> =
             ["listen_addresses=127.0.0.1", "max_connections=2200"].map(str::to_string).to_vec();
-        settings.push(format!("shared_buffers={}", crate::redoubt::shared_buffers(home)?));
+        settings.push(format!("shared_buffers={}", crate::redoubt::default_shared_buffers(home)?));
         settings.push(format!("unix_socket_directories={}", path_arg(home)));
         settings.extend_from_slice(extra_settings);
         let mut server = Postgres {
@@ -154,7 +154,7 @@ impl Postgres {
 
 /// Makes the PostgreSQL programs accessible to the server's user. If the benchmark is root, they may be in root's home
 /// directory, which that user cannot read, so they are copied into `home`.
-pub fn make_accessible(suite: Suite, home: &Path) -> Result<Suite, String> {
+pub fn make_programs_accessible(suite: Suite, home: &Path) -> Result<Suite, String> {
     if !is_root() {
         return Ok(suite);
     }

@@ -10,7 +10,12 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Kills the server after `seconds` of full load. Returns the seconds until it is ready again.
-pub fn measure(suite: &Suite, peer: &mut TestedServer, seconds: u32, clients: u32) -> Result<f64, String> {
+pub fn measure_recovery(
+    suite: &Suite,
+    peer: &mut TestedServer,
+    seconds: u32,
+    clients: u32,
+) -> Result<f64, String> {
     let cell = BenchmarkCase { load: Load::Tpcb, protocol: Protocol::Prepared, clients, idle_sessions: 0 };
     let mut load = suite.program_command("pgbench");
     load.args(["-n", "-b", cell.load.script(), "-M", cell.protocol.as_str(), "-c", &clients.to_string()]);

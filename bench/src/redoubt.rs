@@ -2,7 +2,7 @@
 
 use crate::peer::command_output;
 use crate::processes::{OwnedProcess, command_killed_on_exit};
-use redoubt_conformance::{read_metrics, redoubt_binary, unused_port, unused_ports};
+use redoubt_conformance::{read_metrics, redoubt_binary, unused_port, unused_port_range};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use std::process::Command;
 const CLUSTER_PORT_COUNT: u16 = 18;
 
 /// Returns Redoubt's default `shared_buffers` on this machine, in pages of 8 KiB.
-pub fn shared_buffers(home: &Path) -> Result<String, String> {
+pub fn default_shared_buffers(home: &Path) -> Result<String, String> {
     let mut redoubt = Command::new(redoubt_binary());
     command_output(redoubt.arg("start").arg("-D").arg(home.join("none")).args(["-C", "shared_buffers"]))
 }
@@ -31,7 +31,7 @@ impl Redoubt {
     pub fn start(home: &Path, is_multi_process: bool, extra_settings: &[String]) -> Result<Redoubt, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
         let (port, metrics_port) =
-            (unused_ports(if is_multi_process { CLUSTER_PORT_COUNT } else { 1 }), unused_port());
+            (unused_port_range(if is_multi_process { CLUSTER_PORT_COUNT } else { 1 }), unused_port());
         let mut server = Redoubt {
             home: home.to_path_buf(),
             port,

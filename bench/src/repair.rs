@@ -20,7 +20,7 @@ const TRANSACTIONS_PER_SECOND: u32 = 500;
 const LOST_NODE_ID: u64 = 1;
 /// A node's log counts as coalesced (applied to page images) once it has at most this many chunks of 16 MiB. `measure`
 /// sets `redoubt.log_lazy_size` so that four chunks are retained, and this limit allows two more.
-const MAX_SETTLED_CHUNKS: u64 = 6;
+const MAX_COALESCED_LOG_CHUNKS: u64 = 6;
 /// How often to poll the cluster status. More frequent polling would take CPU time from the repair.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -120,7 +120,7 @@ fn wait_for(dir: &Path, condition: impl Fn(&Value) -> bool) -> Result<(), String
 /// would slow down both the repair and the file copy that it is compared with.
 fn is_log_mostly_coalesced(status: &Value) -> bool {
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
-    nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= MAX_SETTLED_CHUNKS))
+    nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= MAX_COALESCED_LOG_CHUNKS))
 }
 
 fn largest_file(dir: &Path) -> Result<(PathBuf, u64), String> {

@@ -1,7 +1,7 @@
 //! Formats the final result tables and the progress line.
 
 use crate::analytics::{NO_WORKERS_PASS_NAME, QueryOutcome};
-use crate::cell::HEADLINE_CELLS;
+use crate::cell::HEADLINE_CASES;
 use crate::measurement::Measurement;
 use crate::peer::ServerKind;
 use crate::results::Results;
@@ -111,8 +111,8 @@ pub fn format_summary(results: &Results) -> String {
         return rows;
     }
     let product: Option<f64> =
-        HEADLINE_CELLS.iter().map(|cell| Some(against(&cell.to_string())?.median)).product();
-    if let Some(mean) = product.map(|product| product.powf(1.0 / HEADLINE_CELLS.len() as f64)) {
+        HEADLINE_CASES.iter().map(|cell| Some(against(&cell.to_string())?.median)).product();
+    if let Some(mean) = product.map(|product| product.powf(1.0 / HEADLINE_CASES.len() as f64)) {
         rows += &format!("| geometric mean of the headline cells | | | {mean:.2} | |\n");
     }
     format!(

@@ -98,7 +98,7 @@ impl Results {
     }
 
     /// Whether a round of a benchmark case has been run on a server.
-    pub fn has_round(&self, cell: &BenchmarkCase, round: u32, peer: ServerKind) -> bool {
+    pub fn has_run_round(&self, cell: &BenchmarkCase, round: u32, peer: ServerKind) -> bool {
         let cell = cell.to_string();
         self.content.rounds.iter().any(|r| r.cell == cell && r.round == round && r.peer == peer.as_str())
     }
@@ -117,7 +117,7 @@ impl Results {
     }
 
     /// Records the time taken to fill the tables, and the server's settings.
-    pub fn record_load(&mut self, peer: &TestedServer, seconds: f64) -> Result<(), String> {
+    pub fn record_load_time(&mut self, peer: &TestedServer, seconds: f64) -> Result<(), String> {
         let name = peer.name.as_str().to_string();
         self.content.settings.retain(|(known, _)| *known != name);
         self.content.settings.push((name.clone(), peer.settings()));
@@ -276,7 +276,7 @@ impl Results {
 
     /// Writes the charts next to the results file.
     pub fn write_charts(&self) -> Result<(), String> {
-        for (name, svg) in chart::draw_all(self) {
+        for (name, svg) in chart::draw_all_charts(self) {
             let path = self.path.with_extension(format!("{name}.svg"));
             std::fs::write(&path, svg).map_err(|error| format!("{}: {error}", path.display()))?;
         }

@@ -52,7 +52,7 @@ pub struct Scenario {
     /// The scenario's name on the command line and in the results.
     pub name: &'static str,
     /// The default size, which the command line can override.
-    pub size: ScenarioSize,
+    pub default_size: ScenarioSize,
     measure: fn(&mut ScenarioRun<'_>) -> Result<(), String>,
 }
 
@@ -84,10 +84,11 @@ impl Scenario {
         suite: &Suite,
         home: &Path,
         size: ScenarioSize,
-        peers: &[ServerKind],
+        server_kinds: &[ServerKind],
     ) -> Result<ScenarioResults, String> {
         println!("{}: scale {}, {} rounds, loads of {} s", self.name, size.scale, size.rounds, size.seconds);
-        let mut run = ScenarioRun { suite, home: &home.join(self.name), size, peers, metrics: Vec::new() };
+        let mut run =
+            ScenarioRun { suite, home: &home.join(self.name), size, server_kinds, metrics: Vec::new() };
         create_dir(run.home)?;
         (self.measure)(&mut run)?;
         remove_dir(run.home)?;
@@ -99,13 +100,13 @@ struct ScenarioRun<'a> {
     suite: &'a Suite,
     home: &'a Path,
     /// The server configurations selected on the command line, for scenarios that compare them.
-    peers: &'a [ServerKind],
+    server_kinds: &'a [ServerKind],
     size: ScenarioSize,
     metrics: Vec<(String, Vec<f64>)>,
 }
 
 impl ScenarioRun<'_> {
-    fn record(&mut self, name: &str, values: &[f64]) {
+    fn record_metric(&mut self, name: &str, values: &[f64]) {
         let shown: Vec<String> = values
             .iter()
             .map(|value| format!("{value:.*}", if value.abs() < 10.0 { 2 } else { 1 }))
@@ -117,7 +118,7 @@ impl ScenarioRun<'_> {
     fn record_percentiles(&mut self, name: &str, mut samples_us: Vec<u64>) {
         samples_us.sort_unstable();
         let values = [50.0, 99.0].map(|share| percentile(&samples_us, share) as f64 / 1000.0);
-        self.record(&format!("{name}, median and p99, ms"), &values);
+        self.record_metric(&format!("{name}, median and p99, ms"), &values);
     }
 
     fn record_duration<T>(
@@ -127,20 +128,20 @@ impl ScenarioRun<'_> {
     ) -> Result<T, String> {
         let started = Instant::now();
         let result = work(self)?;
-        self.record(&format!("{name}, ms"), &[started.elapsed().as_secs_f64() * 1000.0]);
+        self.record_metric(&format!("{name}, ms"), &[started.elapsed().as_secs_f64() * 1000.0]);
         Ok(result)
     }
 
     /// Starts a server on the directory `<name>/data`, which may already exist.
-    fn start(&self, kind: ServerKind, name: &str, settings: &[&str]) -> Result<TestedServer, String> {
+    fn start_server(&self, kind: ServerKind, name: &str, settings: &[&str]) -> Result<TestedServer, String> {
         let settings = settings.iter().chain(&["redoubt.metrics_address="]).map(ToString::to_string);
         TestedServer::start(kind, self.suite, &self.home.join(name), &settings.collect::<Vec<_>>())
     }
 
     /// Starts a server and fills pgbench's tables.
     fn start_loaded(&self, kind: ServerKind, name: &str, settings: &[&str]) -> Result<TestedServer, String> {
-        let peer = self.start(kind, name, settings)?;
-        pgbench::load(self.suite, &peer, self.size.scale).map(|_| peer)
+        let peer = self.start_server(kind, name, settings)?;
+        pgbench::load_tables(self.suite, &peer, self.size.scale).map(|_| peer)
     }
 
     /// Runs the `redoubt` binary with space-separated arguments. Paths are relative to `home`.
@@ -219,7 +220,7 @@ impl ScenarioRun<'_> {
         let longer = format!("-T{}", self.size.seconds + 3);
         let (tps, ages_us) = std::thread::scope(|scope| {
             let load = scope.spawn(|| self.measure_tps(writer, &[load, &[&longer]].concat()));
-            pause(Duration::from_secs(2));
+            sleep_for(Duration::from_secs(2));
             let ages_us = sample_replay_lag_us(&mut session, self.size.seconds);
             (load.join().expect("no panic"), ages_us)
         });
@@ -238,7 +239,7 @@ fn sample_replay_lag_us(session: &mut PsqlSession, seconds: u32) -> Result<Vec<u
         let state = session.run(REPLAY_LAG_QUERY);
         let age = session.last_output.concat().parse::<i64>();
         ages.push(age.map_err(|_| format!("the replica shows no commit (SQLSTATE {state})"))?.max(0) as u64);
-        pause(Duration::from_millis(1 + ages.len() as u64 % 17));
+        sleep_for(Duration::from_millis(1 + ages.len() as u64 % 17));
     }
     Ok(ages)
 }
@@ -274,12 +275,12 @@ fn wait_until(what: &str, interval_ms: u64, mut condition: impl FnMut() -> bool)
         if started.elapsed() > TIMEOUT {
             return Err(format!("not within {TIMEOUT:?}: {what}"));
         }
-        pause(Duration::from_millis(interval_ms));
+        sleep_for(Duration::from_millis(interval_ms));
     }
     Ok(())
 }
 
-fn pause(time: Duration) {
+fn sleep_for(time: Duration) {
     let end = Instant::now() + time;
     while let Some(left) = end.checked_duration_since(Instant::now()) {
         std::thread::park_timeout(left);

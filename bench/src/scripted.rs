@@ -11,22 +11,25 @@ pub fn set_up(suite: &Suite, peer: &TestedServer, load: &str) -> Result<(), Stri
 
 /// Returns the pgbench arguments that run a load.
 pub fn pgbench_arguments(suite: &Suite, peer: &TestedServer, load: &str) -> Result<[String; 2], String> {
-    Ok([format!("--file={}", script_path(load, "transaction")), format!("--scale={}", scale(suite, peer)?)])
+    Ok([
+        format!("--file={}", script_path(load, "transaction")),
+        format!("--scale={}", pgbench_scale(suite, peer)?),
+    ])
 }
 
 /// Returns an error if the load's tables are inconsistent.
-pub fn check(suite: &Suite, peer: &TestedServer, load: &str) -> Result<(), String> {
+pub fn check_consistency(suite: &Suite, peer: &TestedServer, load: &str) -> Result<(), String> {
     let broken = run_psql_script(suite, peer, load, "check")?;
     if broken.is_empty() { Ok(()) } else { Err(broken) }
 }
 
 fn run_psql_script(suite: &Suite, peer: &TestedServer, load: &str, part: &str) -> Result<String, String> {
     let mut psql = suite.program_command("psql");
-    psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-v", &format!("scale={}", scale(suite, peer)?)]);
+    psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-v", &format!("scale={}", pgbench_scale(suite, peer)?)]);
     command_output(psql.args(["-f", &script_path(load, part)]).args(peer.psql_arguments()))
 }
 
-fn scale(suite: &Suite, peer: &TestedServer) -> Result<String, String> {
+fn pgbench_scale(suite: &Suite, peer: &TestedServer) -> Result<String, String> {
     peer.run_sql(suite, "SELECT count(*) FROM pgbench_branches")
 }
 

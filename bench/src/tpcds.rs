@@ -34,7 +34,7 @@ UPDATE customer SET c_birth_day = c_birth_day WHERE c_customer_sk = :key;";
 /// Returns the TPC-DS workload at the given scale factor.
 pub fn workload(scale_factor: f64) -> Result<Workload, String> {
     let dir = redoubt_conformance::scratch_dir("tpcds");
-    let texts = generate(&dir, 0.0);
+    let texts = generate_data(&dir, 0.0);
     std::fs::remove_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     let [tables, definitions, queries]: [Vec<String>; 3] =
         serde_json::from_str(&texts?).map_err(|error| format!("TPC-DS's texts: {error}"))?;
@@ -43,7 +43,9 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
         schema: definitions.concat(),
         tables,
         indexes: definitions.iter().filter_map(|definition| primary_key(definition)).collect(),
-        generate: Box::new(move |dir| generate(dir, scale_factor).map(drop).map_err(std::io::Error::other)),
+        generate: Box::new(move |dir| {
+            generate_data(dir, scale_factor).map(drop).map_err(std::io::Error::other)
+        }),
         queries: queries.into_iter().map(|text| Query { text, check_sql: None }).collect(),
         write_script: WRITE_SCRIPT.into(),
         is_large: true,
@@ -51,7 +53,7 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
 }
 
 /// Writes a CSV file for each table, and returns the tables' names and definitions and the queries.
-fn generate(dir: &Path, scale_factor: f64) -> Result<String, String> {
+fn generate_data(dir: &Path, scale_factor: f64) -> Result<String, String> {
     run_python(&dir.join("generator"), &PYTHON_PACKAGES, PYTHON_PROGRAM, &scale_factor.to_string())
 }
 

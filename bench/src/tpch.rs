@@ -59,7 +59,7 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
         schema: SCHEMA_SQL.into(),
         tables: TABLES.map(String::from).into(),
         indexes: INDEXES_SQL.into(),
-        generate: Box::new(move |dir| generate(dir, scale_factor)),
+        generate: Box::new(move |dir| generate_data(dir, scale_factor)),
         queries: (1..=QUERY_COUNT).map(query).collect::<Result<_, _>>()?,
         write_script: WRITE_SCRIPT.replace(":orders", &format!("{:.0}", 1_500_000.0 * scale_factor)),
         is_large: scale_factor >= 1.0,
@@ -67,18 +67,22 @@ pub fn workload(scale_factor: f64) -> Result<Workload, String> {
 }
 
 /// Writes a CSV file for each table.
-fn generate(dir: &Path, sf: f64) -> std::io::Result<()> {
-    fn write(dir: &Path, table: &str, mut rows: impl Iterator<Item = impl Display>) -> std::io::Result<()> {
+fn generate_data(dir: &Path, sf: f64) -> std::io::Result<()> {
+    fn write_csv(
+        dir: &Path,
+        table: &str,
+        mut rows: impl Iterator<Item = impl Display>,
+    ) -> std::io::Result<()> {
         let mut out = BufWriter::new(std::fs::File::create(dir.join(table).with_extension("csv"))?);
         rows.try_for_each(|row| writeln!(out, "{row}"))?;
         out.flush()
     }
-    write(dir, "region", tables::RegionGenerator::new(sf, 1, 1).iter().map(csv::RegionCsv::new))?;
-    write(dir, "nation", tables::NationGenerator::new(sf, 1, 1).iter().map(csv::NationCsv::new))?;
-    write(dir, "part", tables::PartGenerator::new(sf, 1, 1).iter().map(csv::PartCsv::new))?;
-    write(dir, "supplier", tables::SupplierGenerator::new(sf, 1, 1).iter().map(csv::SupplierCsv::new))?;
-    write(dir, "partsupp", tables::PartSuppGenerator::new(sf, 1, 1).iter().map(csv::PartSuppCsv::new))?;
-    write(dir, "customer", tables::CustomerGenerator::new(sf, 1, 1).iter().map(csv::CustomerCsv::new))?;
-    write(dir, "orders", tables::OrderGenerator::new(sf, 1, 1).iter().map(csv::OrderCsv::new))?;
-    write(dir, "lineitem", tables::LineItemGenerator::new(sf, 1, 1).iter().map(csv::LineItemCsv::new))
+    write_csv(dir, "region", tables::RegionGenerator::new(sf, 1, 1).iter().map(csv::RegionCsv::new))?;
+    write_csv(dir, "nation", tables::NationGenerator::new(sf, 1, 1).iter().map(csv::NationCsv::new))?;
+    write_csv(dir, "part", tables::PartGenerator::new(sf, 1, 1).iter().map(csv::PartCsv::new))?;
+    write_csv(dir, "supplier", tables::SupplierGenerator::new(sf, 1, 1).iter().map(csv::SupplierCsv::new))?;
+    write_csv(dir, "partsupp", tables::PartSuppGenerator::new(sf, 1, 1).iter().map(csv::PartSuppCsv::new))?;
+    write_csv(dir, "customer", tables::CustomerGenerator::new(sf, 1, 1).iter().map(csv::CustomerCsv::new))?;
+    write_csv(dir, "orders", tables::OrderGenerator::new(sf, 1, 1).iter().map(csv::OrderCsv::new))?;
+    write_csv(dir, "lineitem", tables::LineItemGenerator::new(sf, 1, 1).iter().map(csv::LineItemCsv::new))
 }

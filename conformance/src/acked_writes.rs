@@ -19,7 +19,7 @@ pub type AckedWrite = (u64, u64);
 pub struct WriteClients {
     clients: Vec<(Child, JoinHandle<Vec<u64>>)>,
     acked_count: Arc<AtomicU64>,
-    stop: Arc<AtomicBool>,
+    should_stop: Arc<AtomicBool>,
 }
 
 impl WriteClients {
@@ -27,9 +27,9 @@ impl WriteClients {
     /// after the server has acknowledged its COMMIT.
     pub fn start(server: &Server, clients: u64, first: u64) -> WriteClients {
         let acked_count = Arc::new(AtomicU64::new(0));
-        let stop = Arc::new(AtomicBool::new(false));
-        let start = |client| start_client(server, client, first, acked_count.clone(), stop.clone());
-        WriteClients { clients: (0..clients).map(start).collect(), acked_count, stop }
+        let should_stop = Arc::new(AtomicBool::new(false));
+        let start = |client| start_client(server, client, first, acked_count.clone(), should_stop.clone());
+        WriteClients { clients: (0..clients).map(start).collect(), acked_count, should_stop }
     }
 
     /// Returns the total number of transactions acknowledged to all clients.
@@ -54,7 +54,7 @@ impl WriteClients {
 
     /// Stops the clients and returns their acknowledged writes.
     pub fn finish(self) -> Vec<AckedWrite> {
-        self.stop.store(true, Ordering::Relaxed);
+        self.should_stop.store(true, Ordering::Relaxed);
         let mut noted = Vec::new();
         for (number, (mut child, thread)) in (0..).zip(self.clients) {
             noted.extend(thread.join().expect("the client thread").into_iter().map(|row| (number, row)));

@@ -30,7 +30,7 @@ pub fn draw_chart(score: &Score) -> String {
     let (matched, total) = score.statement_counts();
     draw_bar(&mut out, 62, "files", score.files_passed(), score.files.len());
     draw_bar(&mut out, 92, "statements", matched, total);
-    draw_bar(&mut out, 122, "isolation specs", score.specs_passed(), score.specs.len());
+    draw_bar(&mut out, 122, "isolation specs", score.specs_passed(), score.spec_results.len());
     let trouble = format!(
         "crashes {}   hangs {}   internal errors {}   commit {}",
         score.crash_count(),

@@ -41,7 +41,7 @@ pub fn pair_recordings(first: Vec<Exchange>, second: &[Exchange]) -> Vec<Expecte
 
 /// Compares every statement of the reference run with Redoubt's run, in order. Statements are aligned by their text, so
 /// that an extra or missing statement (as `\d` causes after an error) does not affect the others.
-pub fn compare(expected: &[ExpectedExchange], ours: &[Exchange]) -> Vec<StatementMatch> {
+pub fn compare_runs(expected: &[ExpectedExchange], ours: &[Exchange]) -> Vec<StatementMatch> {
     let first: Vec<&Exchange> = expected.iter().map(|expected| &expected.first_recording).collect();
     let partners = align_exchanges(&first, ours);
     expected
@@ -176,25 +176,34 @@ mod tests {
         }
     }
 
-    fn check(
+    fn check_matches(
         first: &[(&str, &str)],
         second: &[(&str, &str)],
         ours: &[(&str, &str)],
         expect: &[StatementMatch],
     ) {
         let list = |of: &[(&str, &str)]| of.iter().map(|(s, a)| make_exchange(s, a)).collect::<Vec<_>>();
-        assert_eq!(compare(&pair_recordings(list(first), &list(second)), &list(ours)), expect, "{ours:?}");
+        assert_eq!(
+            compare_runs(&pair_recordings(list(first), &list(second)), &list(ours)),
+            expect,
+            "{ours:?}"
+        );
     }
 
     #[test]
     fn reproducible_output_must_match_exactly() {
         use StatementMatch::{Differs, Missing, Same};
         let first = [("SELECT 1", "row 1\ntag SELECT 1"), ("SELECT 2", "row 2")];
-        check(&first, &first, &first, &[Same(0), Same(1)]);
-        check(&first, &first, &[("SELECT 1", "row 1"), ("SELECT 2", "row 3")], &[Differs(0), Differs(1)]);
-        check(&first, &first, &[("SELECT 2", "row 2")], &[Missing, Same(0)]);
-        check(&first, &first, &[("x", ""), ("SELECT 1", "row 1\ntag SELECT 1")], &[Same(1), Missing]);
-        check(&first, &first, &[], &[Missing, Missing]);
+        check_matches(&first, &first, &first, &[Same(0), Same(1)]);
+        check_matches(
+            &first,
+            &first,
+            &[("SELECT 1", "row 1"), ("SELECT 2", "row 3")],
+            &[Differs(0), Differs(1)],
+        );
+        check_matches(&first, &first, &[("SELECT 2", "row 2")], &[Missing, Same(0)]);
+        check_matches(&first, &first, &[("x", ""), ("SELECT 1", "row 1\ntag SELECT 1")], &[Same(1), Missing]);
+        check_matches(&first, &first, &[], &[Missing, Missing]);
     }
 
     #[test]
@@ -202,8 +211,23 @@ mod tests {
         use StatementMatch::{Differs, Same};
         let first = [("SELECT 16390", "row t16390 a"), ("b", "error x")];
         let second = [("SELECT 40010", "row t40010 a"), ("b", "row 12:01")];
-        check(&first, &second, &[("SELECT 99999", "row t7 a"), ("b", "error z")], &[Same(0), Same(1)]);
-        check(&first, &second, &[("SELECT 99999", "row t7 b"), ("b", "tag")], &[Differs(0), Differs(1)]);
-        check(&first, &second, &[("SELECT 99999", "row tx a"), ("b", "error")], &[Differs(0), Same(1)]);
+        check_matches(
+            &first,
+            &second,
+            &[("SELECT 99999", "row t7 a"), ("b", "error z")],
+            &[Same(0), Same(1)],
+        );
+        check_matches(
+            &first,
+            &second,
+            &[("SELECT 99999", "row t7 b"), ("b", "tag")],
+            &[Differs(0), Differs(1)],
+        );
+        check_matches(
+            &first,
+            &second,
+            &[("SELECT 99999", "row tx a"), ("b", "error")],
+            &[Differs(0), Same(1)],
+        );
     }
 }

@@ -130,7 +130,7 @@ impl ContribSuite {
             run.run_sql(&format!("CREATE EXTENSION IF NOT EXISTS {}", self.name))?;
             runs.push(run.run_spec_in(&directory, spec)?);
         }
-        Ok((runs, run.differences()))
+        Ok((runs, run.regression_diffs()))
     }
 }
 

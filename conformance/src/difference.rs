@@ -17,7 +17,7 @@ pub enum Difference {
     /// The same rows are returned in a different order.
     RowOrder,
     /// The notices differ, or both servers fail with different messages.
-    Message,
+    MessageText,
     /// EXPLAIN shows a different plan or estimate.
     PlanText,
 }
@@ -30,7 +30,7 @@ impl Difference {
         Difference::MissingError,
         Difference::UnexpectedError,
         Difference::RowOrder,
-        Difference::Message,
+        Difference::MessageText,
         Difference::PlanText,
     ];
 
@@ -43,7 +43,7 @@ impl Difference {
         }
         let (mut their_results, mut our_results) = (result_lines(theirs), result_lines(ours));
         if their_results == our_results {
-            return Difference::Message;
+            return Difference::MessageText;
         }
         let statement = theirs.statement.to_lowercase();
         // The suites also call EXPLAIN through functions, which have these words in their names.
@@ -69,7 +69,7 @@ impl Difference {
             Difference::MissingError => "missing_error",
             Difference::UnexpectedError => "error",
             Difference::RowOrder => "row_order",
-            Difference::Message => "message",
+            Difference::MessageText => "message",
             Difference::PlanText => "plan_text",
         }
     }
@@ -104,8 +104,8 @@ mod tests {
         check("TABLE t", "notice a, row 1", "notice b, row 2", Difference::WrongRows);
         check("DELETE FROM t", "tag DELETE 1", "tag DELETE 2", Difference::WrongRows);
         check("TABLE pg_am", "row 1", "row 2", Difference::WrongCatalogRows);
-        check("TABLE t", "notice a, row 1", "row 1", Difference::Message);
-        check("TABLE t", "error a", "error b", Difference::Message);
+        check("TABLE t", "notice a, row 1", "row 1", Difference::MessageText);
+        check("TABLE t", "error a", "error b", Difference::MessageText);
         check("TABLE t", "error a", "row 1", Difference::MissingError);
         check("EXPLAIN TABLE t", "row Seq Scan", "error a", Difference::UnexpectedError);
         check("EXPLAIN TABLE t", "row Seq Scan", "row Result", Difference::PlanText);

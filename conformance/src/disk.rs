@@ -17,7 +17,7 @@ pub fn device_written_bytes(path: &Path) -> Option<u64> {
 }
 
 /// Returns the number of read requests that the device has completed, and their total bytes.
-pub fn device_reads(path: &Path) -> Option<(u64, u64)> {
+pub fn device_read_counts(path: &Path) -> Option<(u64, u64)> {
     read_stat_counter(path, 0).zip(read_stat_counter(path, 2).map(|sectors| sectors * 512))
 }
 

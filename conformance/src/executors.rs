@@ -105,7 +105,7 @@ impl ExecutorTally {
                     self.failed_in_both_count += 1;
                 } else {
                     self.completed_count += 1;
-                    self.completed_without_from_count += usize::from(!statement::has_from(statement));
+                    self.completed_without_from_count += usize::from(!statement::has_from_clause(statement));
                 }
             }
         }
@@ -149,7 +149,7 @@ impl ExecutorProxy {
             for client in listener.incoming().flatten() {
                 let shared = Arc::clone(&serving);
                 // A broken connection is ignored here, because the client reports it.
-                std::thread::spawn(move || connection::serve(&shared, client).ok());
+                std::thread::spawn(move || connection::serve_client(&shared, client).ok());
             }
         });
         Ok(ExecutorProxy { port, shared })
@@ -171,7 +171,7 @@ impl SharedProxyState {
         self.state.lock().expect("the tally's lock is not poisoned")
     }
 
-    fn record(&self, statement: &str, found: QueryOutcome) {
+    fn record_outcome(&self, statement: &str, found: QueryOutcome) {
         let mut state = self.lock();
         let ComparisonState { current_file, tally } = &mut *state;
         tally.record(current_file, statement, found);

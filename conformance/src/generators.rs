@@ -78,7 +78,7 @@ impl Generator {
             .and_then(|()| (self.run)(servers, seed, cases, &mut tally))
             .and_then(|()| ReplicaChecker::new(servers, seed)?.compare_tables(&mut tally))
         {
-            Ok(()) => servers.record_corruption(&mut tally, "after the last case", &[]),
+            Ok(()) => servers.check_and_record_corruption(&mut tally, "after the last case", &[]),
             Err(error) => tally.record("the seed ends here", Comparison::Different(error)),
         }
         tally
@@ -112,7 +112,7 @@ impl Servers<'_> {
     }
 
     /// Checks the tables and records any corruption as a difference. `case` describes the statements that led to it.
-    fn record_corruption(&self, tally: &mut ComparisonTally, case: &str, tables: &[&str]) {
+    fn check_and_record_corruption(&self, tally: &mut ComparisonTally, case: &str, tables: &[&str]) {
         if let Err(report) = self.check_tables(tables) {
             tally.record(case, Comparison::Different(report));
         }
@@ -148,7 +148,7 @@ pub fn generator_by_name(name: &str) -> Result<&'static Generator, String> {
 
 /// Replays and minimizes a script printed by a failed case. The script's session names identify the generator that it
 /// came from.
-pub fn replay(servers: &Servers, script: &str) -> Result<ComparisonTally, String> {
+pub fn replay_script(servers: &Servers, script: &str) -> Result<ComparisonTally, String> {
     if scripted::is_script(script) {
         scripted::replay(servers, script)
     } else {
@@ -225,7 +225,7 @@ impl QueryWorkload<'_> {
         /// The number of queries between changes of the settings. A SET discards cached plans, which some sequences of
         /// queries are meant to reuse.
         const QUERIES_PER_SETTINGS_CHANGE: usize = 10;
-        const QUERIES_PER_AGEING: usize = 15;
+        const QUERIES_PER_SCHEMA_CHANGE: usize = 15;
         /// SQL that resets the scratch tables, whose contents may have diverged between the servers. They can diverge
         /// because the plan decides whether a statement fails on a subquery that returns several rows.
         const REFILL_SCRATCH_SQL: &str = "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
@@ -242,7 +242,7 @@ impl QueryWorkload<'_> {
                 settings = format!("{}SET ROLE {}; ", switches.random_settings(), ageing.random_role());
                 both.execute(&(switches.reset_sql() + &settings))?;
             }
-            if number % QUERIES_PER_AGEING == 0 {
+            if number % QUERIES_PER_SCHEMA_CHANGE == 0 {
                 ageing.sessions.execute(REFILL_SCRATCH_SQL)?;
                 replicas.run_round(self.tables_to_age, tally)?;
                 ageing.age_one_table(self.tables_to_age, tally)?;

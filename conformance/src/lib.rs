@@ -42,7 +42,7 @@ pub mod zones;
 
 pub use block_reads::{BLOCK_COUNT_SETTINGS, block_read_report};
 pub use chart::draw_chart;
-pub use compare::{ExpectedExchange, StatementMatch, compare};
+pub use compare::{ExpectedExchange, StatementMatch, compare_runs};
 pub use contrib::ContribSuite;
 pub use daemon::Daemon;
 pub use difference::Difference;
@@ -50,13 +50,13 @@ pub use executors::{ExecutorMismatch, ExecutorProxy, ExecutorTally};
 pub use integrity::{assert_integrity, check_integrity};
 pub use metrics::read_metrics;
 pub use old_directory::{old_directory, unpack};
-pub use ports::unused_ports;
+pub use ports::unused_port_range;
 pub use postgis_suite::{PostgisFileResult, PostgisSuite};
 pub use project::project_path;
 pub use random_queries::{CREATE_TABLES_SQL, RandomQueries};
 pub use recording::{Exchange, ExchangeEnd};
 pub use reference::{
-    ReferenceRecordings, copy_with_modules, copy_with_postgis, readable_copy, start_postgis,
+    ReferenceRecordings, copy_postgres_with_modules, copy_with_postgis, readable_copy, start_postgis,
 };
 pub use regress::{FileRun, SpecRun, SuiteRun};
 pub use rng::SeededRng;

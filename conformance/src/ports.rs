@@ -11,11 +11,11 @@ const PORT_COUNT: u32 = 3_000;
 
 /// Returns an unused port. No other test gets it while this process lives, even while the server on it restarts.
 pub fn unused_port() -> u16 {
-    unused_ports(1)
+    unused_port_range(1)
 }
 
 /// Reserves `count` consecutive unused ports and returns the first.
-pub fn unused_ports(count: u16) -> u16 {
+pub fn unused_port_range(count: u16) -> u16 {
     let choices = PORT_COUNT + 1 - u32::from(count);
     let start = std::process::id() % choices;
     let mut ports = (0..choices).map(|step| (FIRST_PORT + (start + step) % choices) as u16);

@@ -23,7 +23,7 @@ pub struct RecordingProxy {
 
 struct SharedProxyState {
     upstream_port: u16,
-    hang_limit: Duration,
+    hang_timeout: Duration,
     log: Mutex<ExchangeLog>,
     connection_closed: Condvar,
 }
@@ -45,12 +45,12 @@ struct Connection {
 
 impl RecordingProxy {
     /// Starts the proxy on a free port, forwarding to `upstream_port`.
-    pub fn start(upstream_port: u16, hang_limit: Duration) -> std::io::Result<RecordingProxy> {
+    pub fn start(upstream_port: u16, hang_timeout: Duration) -> std::io::Result<RecordingProxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
         let shared = Arc::new(SharedProxyState {
             upstream_port,
-            hang_limit,
+            hang_timeout,
             log: Mutex::new(ExchangeLog::default()),
             connection_closed: Condvar::new(),
         });
@@ -60,7 +60,7 @@ impl RecordingProxy {
                 let shared = Arc::clone(&serving);
                 shared.lock().open_connections += 1;
                 std::thread::spawn(move || {
-                    serve(&shared, &client);
+                    serve_client(&shared, &client);
                     shared.lock().open_connections -= 1;
                     shared.connection_closed.notify_all();
                 });
@@ -88,7 +88,7 @@ impl SharedProxyState {
 }
 
 /// Serves one client until it disconnects. If the server is unreachable, the client's connection is closed.
-fn serve(shared: &SharedProxyState, client: &TcpStream) {
+fn serve_client(shared: &SharedProxyState, client: &TcpStream) {
     let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, shared.upstream_port)) else {
         return;
     };
@@ -169,19 +169,19 @@ fn forward_responses(
     let mut chunk = vec![0; 64 * 1024];
     loop {
         let count = match server.read(&mut chunk) {
-            Ok(0) => return record_end(connection, ExchangeEnd::Lost),
+            Ok(0) => return record_exchange_end(connection, ExchangeEnd::Lost),
             Ok(count) => count,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 let silent = lock_connection(connection);
                 let waits =
-                    silent.current_exchange.is_some() && silent.last_activity.elapsed() > shared.hang_limit;
+                    silent.current_exchange.is_some() && silent.last_activity.elapsed() > shared.hang_timeout;
                 drop(silent);
                 if waits {
-                    return record_end(connection, ExchangeEnd::Hung);
+                    return record_exchange_end(connection, ExchangeEnd::Hung);
                 }
                 continue;
             }
-            Err(_) => return record_end(connection, ExchangeEnd::Lost),
+            Err(_) => return record_exchange_end(connection, ExchangeEnd::Lost),
         };
         buffer.extend_from_slice(&chunk[..count]);
         let taken = for_each_message(&buffer, |message| {
@@ -195,7 +195,7 @@ fn forward_responses(
                 shared.lock().exchanges.push(finished);
             }
         });
-        let Ok(taken) = taken else { return record_end(connection, ExchangeEnd::Lost) };
+        let Ok(taken) = taken else { return record_exchange_end(connection, ExchangeEnd::Lost) };
         if client.write_all(&buffer[..taken]).is_err() {
             return;
         }
@@ -203,7 +203,7 @@ fn forward_responses(
     }
 }
 
-fn record_end(connection: &Mutex<Connection>, ended: ExchangeEnd) {
+fn record_exchange_end(connection: &Mutex<Connection>, ended: ExchangeEnd) {
     let mut connection = lock_connection(connection);
     let leaving = connection.is_terminating;
     let Some(current) = connection.current_exchange.as_mut() else { return };

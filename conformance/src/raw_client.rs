@@ -23,7 +23,7 @@ pub struct Message {
 
 impl Message {
     /// Returns a field of an ErrorResponse or NoticeResponse.
-    pub fn field(&self, name: u8) -> Option<String> {
+    pub fn error_field(&self, name: u8) -> Option<String> {
         let mut fields = self.body.split(|byte| *byte == 0);
         fields
             .find(|field| field.first() == Some(&name))
@@ -32,7 +32,7 @@ impl Message {
 
     /// Returns an ErrorResponse's SQLSTATE and message.
     pub fn error_text(&self) -> String {
-        let field = |name| self.field(name).unwrap_or_default();
+        let field = |name| self.error_field(name).unwrap_or_default();
         format!("{} {}", field(b'C'), field(b'M'))
     }
 

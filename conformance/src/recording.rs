@@ -239,7 +239,7 @@ pub fn load_exchanges(path: &Path) -> Result<Vec<Exchange>, String> {
 mod tests {
     use super::*;
 
-    fn record(kind: u8, body: &[u8]) -> String {
+    fn recorded_response_text(kind: u8, body: &[u8]) -> String {
         let mut exchange = Exchange::default();
         exchange.record_response(&Message { kind, body });
         exchange.response_text().trim_end().to_string()
@@ -254,18 +254,21 @@ mod tests {
             columns.extend(type_oid.to_be_bytes());
             columns.extend([0; 8]);
         }
-        assert_eq!(record(b'T', &columns), "columns id:right | name:left");
+        assert_eq!(recorded_response_text(b'T', &columns), "columns id:right | name:left");
         assert_eq!(
-            record(b'D', b"\0\x02\0\0\0\x0142\xff\xff\xff\xff".split_at(7).0),
+            recorded_response_text(b'D', b"\0\x02\0\0\0\x0142\xff\xff\xff\xff".split_at(7).0),
             "row \\x00\\x02\\x00\\x00\\x00\\x014"
         );
-        assert_eq!(record(b'D', b"\0\x02\0\0\0\x0242\xff\xff\xff\xff"), "row 42 | <null>");
-        assert_eq!(record(b'C', b"INSERT 0 1\0"), "tag INSERT 0 1");
+        assert_eq!(recorded_response_text(b'D', b"\0\x02\0\0\0\x0242\xff\xff\xff\xff"), "row 42 | <null>");
+        assert_eq!(recorded_response_text(b'C', b"INSERT 0 1\0"), "tag INSERT 0 1");
         assert_eq!(
-            record(b'E', b"SERROR\0VERROR\0C42601\0Mwrong\0P7\0Fscan.l\0Wwhere\0\0"),
+            recorded_response_text(b'E', b"SERROR\0VERROR\0C42601\0Mwrong\0P7\0Fscan.l\0Wwhere\0\0"),
             "error ERROR | M=wrong | P=7 | W=where"
         );
-        assert_eq!(record(b'N', b"SNOTICE\0C00000\0Mhello\0Wwhere\0\0"), "notice NOTICE | M=hello");
+        assert_eq!(
+            recorded_response_text(b'N', b"SNOTICE\0C00000\0Mhello\0Wwhere\0\0"),
+            "notice NOTICE | M=hello"
+        );
     }
 
     #[test]

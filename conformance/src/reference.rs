@@ -76,7 +76,7 @@ impl ReferenceRecordings {
                 failed.push(name.clone());
             }
         }
-        let mut differences = regression.differences();
+        let mut differences = regression.regression_diffs();
         drop(regression);
         let specs = copy.isolation_specs()?;
         let mut isolation =
@@ -91,7 +91,7 @@ impl ReferenceRecordings {
                 failed.push(name.clone());
             }
         }
-        differences.push_str(&isolation.differences());
+        differences.push_str(&isolation.regression_diffs());
         drop(isolation);
         fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
         if !failed.is_empty() {
@@ -118,7 +118,7 @@ impl ReferenceRecordings {
 }
 
 /// Returns a [`readable_copy`] of PostgreSQL 15 that also has Debian's `wal2json` and `pgaudit`.
-pub fn copy_with_modules(home: &Path) -> Result<Suite, String> {
+pub fn copy_postgres_with_modules(home: &Path) -> Result<Suite, String> {
     let (modules, copy) =
         (crate::suite::fetch_package("modules")?, readable_copy(&Suite::for_major(15)?, home)?);
     run_to_success(Command::new("cp").arg("-R").arg(modules.join("usr")).arg(&copy.root)).map(|()| copy)

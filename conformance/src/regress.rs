@@ -52,7 +52,7 @@ pub struct SuiteRun {
     /// The requested name of the run's first database.
     first_database: String,
     database_count: usize,
-    differences: String,
+    regression_diffs: String,
     /// The set-up statements that the server rejected.
     pub failed_set_up_statements: Vec<String>,
 }
@@ -112,7 +112,7 @@ impl SuiteRun {
             database,
             first_database,
             database_count: 0,
-            differences: String::new(),
+            regression_diffs: String::new(),
             failed_set_up_statements,
         })
     }
@@ -204,14 +204,15 @@ impl SuiteRun {
             ended.collect::<Result<Vec<FileRun>, String>>()
         })?;
         for (run, lane) in runs.iter_mut().zip(&self.slots) {
-            self.differences += &String::from_utf8_lossy(&fs::read(lane.diffs_path()).unwrap_or_default());
+            self.regression_diffs +=
+                &String::from_utf8_lossy(&fs::read(lane.diffs_path()).unwrap_or_default());
             run.crashed |= !self.target.is_alive();
             if run.crashed {
                 run.crash_log = self.target.log_tail(12);
             }
         }
         let diffs = self.slots[0].diffs_path();
-        fs::write(&diffs, &self.differences).map_err(|error| format!("{}: {error}", diffs.display()))?;
+        fs::write(&diffs, &self.regression_diffs).map_err(|error| format!("{}: {error}", diffs.display()))?;
         if runs.iter().any(|run| run.hung) {
             // A hung statement may hold locks that the next file needs.
             self.target.kill();
@@ -317,7 +318,7 @@ impl SuiteRun {
     }
 
     /// Returns the differences that pg_regress has found since the run began.
-    pub fn differences(&self) -> String {
-        self.differences.clone()
+    pub fn regression_diffs(&self) -> String {
+        self.regression_diffs.clone()
     }
 }

@@ -1,6 +1,6 @@
 //! The conformance score, per file and in total, formatted as a table or as JSON.
 
-use crate::compare::{ExpectedExchange, StatementMatch, compare};
+use crate::compare::{ExpectedExchange, StatementMatch, compare_runs};
 use crate::difference::Difference;
 use crate::recording::Exchange;
 use crate::regress::{FileRun, SpecRun};
@@ -46,11 +46,11 @@ pub struct Score {
     /// The number of files that pass in a second run with `redoubt.strict` off.
     pub files_passed_without_strict: usize,
     /// The name of each isolation spec, and whether it passed.
-    pub specs: Vec<(String, bool)>,
+    pub spec_results: Vec<(String, bool)>,
     /// The number of specs in which the server died.
     pub spec_crashes: usize,
     /// The number of specs that hung.
-    pub spec_hangs: usize,
+    pub hung_spec_count: usize,
     /// The number of errors with SQLSTATE XX000 in specs.
     pub spec_internal_errors: usize,
     /// The set-up statements of pg_regress that the server rejected.
@@ -59,7 +59,7 @@ pub struct Score {
 
 /// Scores one file, and also returns the comparison result of each statement.
 pub fn score_file(run: &FileRun, expected: &[ExpectedExchange]) -> (FileScore, Vec<StatementMatch>) {
-    let compared = compare(expected, &run.exchanges);
+    let compared = compare_runs(expected, &run.exchanges);
     let (mut matched_statements, mut wrong_transaction_states, mut internal_errors) = (0, 0, Vec::new());
     let mut differences = Vec::new();
     let mut claimed = vec![false; run.exchanges.len()];
@@ -125,9 +125,9 @@ fn first_line(text: &str) -> &str {
 impl Score {
     /// Adds the result of an isolation spec.
     pub fn add_spec(&mut self, run: &SpecRun) {
-        self.specs.push((run.name.clone(), run.passed));
+        self.spec_results.push((run.name.clone(), run.passed));
         self.spec_crashes += usize::from(run.crashed);
-        self.spec_hangs += usize::from(run.hung);
+        self.hung_spec_count += usize::from(run.hung);
         self.spec_internal_errors +=
             run.exchanges.iter().filter(|exchange| has_internal_error(exchange)).count();
     }
@@ -139,7 +139,7 @@ impl Score {
 
     /// Returns the number of specs that pass.
     pub fn specs_passed(&self) -> usize {
-        self.specs.iter().filter(|spec| spec.1).count()
+        self.spec_results.iter().filter(|spec| spec.1).count()
     }
 
     /// Returns the number of matching statements and the total number of statements.
@@ -170,7 +170,7 @@ impl Score {
 
     /// Returns the number of hangs in files and specs.
     pub fn hang_count(&self) -> usize {
-        self.sum_over_files(|file| usize::from(file.hung)) + self.spec_hangs
+        self.sum_over_files(|file| usize::from(file.hung)) + self.hung_spec_count
     }
 
     /// Returns the number of internal errors (SQLSTATE XX000) in files and specs.
@@ -183,7 +183,7 @@ impl Score {
         let (matched, total) = self.statement_counts();
         let files: Vec<Value> = self.files.iter().map(file_json).collect();
         let specs: Vec<Value> =
-            self.specs.iter().map(|(name, passed)| json!({"name": name, "passed": passed})).collect();
+            self.spec_results.iter().map(|(name, passed)| json!({"name": name, "passed": passed})).collect();
         json!({
             "suite": self.version,
             "commit": self.commit,
@@ -194,7 +194,7 @@ impl Score {
             "statements_total": total,
             "differences": Value::from_iter(self.difference_counts()),
             "specs_passed": self.specs_passed(),
-            "specs_total": self.specs.len(),
+            "specs_total": self.spec_results.len(),
             "crashes": self.crash_count(),
             "hangs": self.hang_count(),
             "internal_errors": self.internal_error_count(),
@@ -244,7 +244,7 @@ impl Score {
             self.files_passed_without_strict,
             percent(matched, total),
             self.specs_passed(),
-            self.specs.len(),
+            self.spec_results.len(),
             self.crash_count(),
             self.hang_count(),
             self.internal_error_count(),

@@ -194,7 +194,7 @@ impl Server {
     /// Runs SQL through psql. Returns the unaligned rows, or the error text.
     pub fn try_psql(&self, sql: &str) -> Result<String, String> {
         let output = self.psql_command().args(["-Atq", "-v", "ON_ERROR_STOP=1", "-c", sql]).output();
-        output_text(output.expect("psql is installed"))
+        output_or_error(output.expect("psql is installed"))
     }
 
     /// Runs SQL that must succeed.
@@ -258,7 +258,7 @@ fn log_file(dir: &Path) -> fs::File {
     fs::OpenOptions::new().create(true).append(true).open(log_path(dir)).expect("a log file")
 }
 
-fn output_text(output: Output) -> Result<String, String> {
+fn output_or_error(output: Output) -> Result<String, String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_string();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }

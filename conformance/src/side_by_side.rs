@@ -105,7 +105,7 @@ impl ComparisonTally {
     }
 
     /// Returns the total number of comparisons.
-    pub fn total(&self) -> usize {
+    pub fn total_comparisons(&self) -> usize {
         self.same_count
             + self.both_failed_count
             + self.unsupported_count
@@ -169,7 +169,7 @@ pub fn compare_named_responses(
     rows: RowExtractor,
 ) -> Comparison {
     let error = |messages: &[Message]| messages.iter().find(|message| message.kind == b'E').cloned();
-    let state = |error: &Message| error.field(b'C').unwrap_or_default();
+    let state = |error: &Message| error.error_field(b'C').unwrap_or_default();
     match (error(theirs), error(ours)) {
         (None, None) => {
             let (theirs, ours) = (rows(theirs), rows(ours));

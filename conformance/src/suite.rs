@@ -46,7 +46,7 @@ impl Suite {
     }
 
     /// Returns the argument, if one is needed, that makes `redoubt start` create a cluster of this version.
-    pub fn version_argument(&self) -> Option<String> {
+    pub fn postgres_version_argument(&self) -> Option<String> {
         (self.major_version != DEFAULT_MAJOR).then(|| format!("--postgres-version={}", self.major_version))
     }
 

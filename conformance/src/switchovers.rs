@@ -32,7 +32,7 @@ pub struct SwitchoverProxy {
 
 struct SharedProxyState {
     binary: PathBuf,
-    directory: PathBuf,
+    cluster_dir: PathBuf,
     server_port: u16,
     /// The mean number of requests between two switchovers.
     mean_request_interval: usize,
@@ -57,7 +57,7 @@ struct Session {
     /// Whether the client has sent extended-protocol messages that are not yet followed by a Sync.
     is_mid_request: bool,
     is_in_transaction: bool,
-    is_pinned: bool,
+    is_pinned_to_instance: bool,
 }
 
 impl SwitchoverProxy {
@@ -65,7 +65,7 @@ impl SwitchoverProxy {
     /// `interval` requests.
     pub(crate) fn start(
         binary: PathBuf,
-        directory: PathBuf,
+        cluster_dir: PathBuf,
         server_port: u16,
         seed: u64,
         interval: usize,
@@ -82,7 +82,7 @@ impl SwitchoverProxy {
         let (is_closed, state) = (AtomicBool::new(false), Mutex::new(state));
         let shared = Arc::new(SharedProxyState {
             binary,
-            directory,
+            cluster_dir,
             server_port,
             mean_request_interval,
             is_closed,
@@ -95,7 +95,7 @@ impl SwitchoverProxy {
             for (number, client) in clients.enumerate() {
                 let shared = accepting.clone();
                 // The client sees its connection closed if this fails.
-                std::thread::spawn(move || shared.serve(number, &client));
+                std::thread::spawn(move || shared.serve_connection(number, &client));
             }
         });
         Ok(SwitchoverProxy { port, shared })
@@ -122,7 +122,7 @@ impl SharedProxyState {
         self.state.lock().expect("no panic")
     }
 
-    fn serve(&self, number: usize, mut client: &TcpStream) -> io::Result<()> {
+    fn serve_connection(&self, number: usize, mut client: &TcpStream) -> io::Result<()> {
         client.set_nodelay(true)?;
         let startup = loop {
             let packet = read_frame(&mut client, 0)?;
@@ -141,7 +141,7 @@ impl SharedProxyState {
                     .and_then(|()| relay(client, &server, |message| self.before_request(number, message)));
                 let _closed = server.shutdown(Shutdown::Write);
             });
-            let _closed = relay(&server, client, |message| self.before_response(number, message));
+            let _closed = relay(&server, client, |message| self.track_response(number, message));
             self.lock_state().sessions.remove(&number);
             client.shutdown(Shutdown::Both)
         })
@@ -151,7 +151,7 @@ impl SharedProxyState {
         let (mut state, kind) = (self.lock_state(), message[0]);
         if state.requests_until_switchover == 0
             && kind != b'X'
-            && state.sessions.values().all(Session::can_move)
+            && state.sessions.values().all(Session::can_hand_over)
         {
             state.switchover_count =
                 state.switchover_count.clone().and_then(|count| self.switch_over().map(|()| count + 1));
@@ -166,13 +166,13 @@ impl SharedProxyState {
         if !matches!(kind, b'd' | b'c' | b'f') {
             session.is_mid_request = !ends_request;
         }
-        session.is_pinned |= matches!(kind, b'Q' | b'P')
+        session.is_pinned_to_instance |= matches!(kind, b'Q' | b'P')
             && PINNING_KEYWORDS
                 .iter()
                 .any(|tie| message.windows(tie.len()).any(|text| text.eq_ignore_ascii_case(tie)));
     }
 
-    fn before_response(&self, number: usize, message: &[u8]) {
+    fn track_response(&self, number: usize, message: &[u8]) {
         if let [b'Z', .., status] = message
             && let Some(session) = self.lock_state().sessions.get_mut(&number)
         {
@@ -185,7 +185,7 @@ impl SharedProxyState {
         let begun = Instant::now();
         loop {
             let outcome = run_to_success(
-                Command::new(&self.binary).args(["ctl", "failover", "-D"]).arg(&self.directory),
+                Command::new(&self.binary).args(["ctl", "failover", "-D"]).arg(&self.cluster_dir),
             );
             if outcome.is_ok() || begun.elapsed() > RETRY_TIMEOUT {
                 return outcome;
@@ -196,8 +196,11 @@ impl SharedProxyState {
 }
 
 impl Session {
-    fn can_move(&self) -> bool {
-        self.pending_requests == 0 && !self.is_mid_request && !self.is_in_transaction && !self.is_pinned
+    fn can_hand_over(&self) -> bool {
+        self.pending_requests == 0
+            && !self.is_mid_request
+            && !self.is_in_transaction
+            && !self.is_pinned_to_instance
     }
 }
 
@@ -209,13 +212,13 @@ fn relay(from: &TcpStream, to: &TcpStream, inspect: impl Fn(&[u8])) -> io::Resul
         inspect(&message);
         to.write_all(&message)?;
         // Before a Sync, the server sends its output in full buffers, which may end in the middle of a message.
-        if !has_message(from.buffer()) {
+        if !has_complete_message(from.buffer()) {
             to.flush()?;
         }
     }
 }
 
-fn has_message(bytes: &[u8]) -> bool {
+fn has_complete_message(bytes: &[u8]) -> bool {
     matches!(*bytes, [_, a, b, c, d, ..] if bytes.len() > u32::from_be_bytes([a, b, c, d]) as usize)
 }
 

@@ -160,7 +160,7 @@ impl TestServer {
                     "-c",
                     &format!("redoubt.tsearch_data={}", path_arg(&self.suite.dictionary_dir())),
                 ]);
-                command.args(["-c", "redoubt.verify_plans=on"]).args(self.suite.version_argument());
+                command.args(["-c", "redoubt.verify_plans=on"]).args(self.suite.postgres_version_argument());
                 if self.is_strict {
                     command.args(["-c", "redoubt.strict=on"]);
                 }

@@ -26,7 +26,7 @@ pub fn host_address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 51, 100, number)
 }
 
-fn zone_of(number: u8) -> u8 {
+fn zone_of_host(number: u8) -> u8 {
     number.wrapping_sub(1) / 2 % 3
 }
 
@@ -69,7 +69,7 @@ impl Network {
         while !is_done() {
             while let Ok(length) = tun.recv(&mut packet) {
                 // These are the last bytes of the source and destination addresses in the IPv4 header.
-                let path = usize::from(zone_of(packet[15]) != zone_of(packet[19]));
+                let path = usize::from(zone_of_host(packet[15]) != zone_of_host(packet[19]));
                 let position = self.bytes_sent[path].fetch_add(length as u64, Ordering::Relaxed);
                 if dice.hash_one(position) % 100 >= self.loss_percent.load(Ordering::Relaxed) {
                     queues[path]

@@ -55,7 +55,7 @@ const CRATE_LAYERS: &[(&str, &[&str])] = &[
 ];
 
 /// The modules of the binary, lowest layer first. Each may import those before it.
-const BINARY_LAYERS: &str =
+const BINARY_MODULE_LAYERS: &str =
     "error signals program progress import datadir instance backup cluster admin launch cli lib main";
 
 /// The maximum length of a source file.
@@ -80,7 +80,7 @@ fn tracked_files(pattern: &str) -> Vec<PathBuf> {
     String::from_utf8(output.stdout).expect("paths are UTF-8").lines().map(PathBuf::from).collect()
 }
 
-fn read(path: &Path) -> String {
+fn read_repo_file(path: &Path) -> String {
     std::fs::read_to_string(repo_root().join(path))
         .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
@@ -172,10 +172,10 @@ fn referenced_modules(code: &str, depth: usize) -> BTreeSet<String> {
 fn the_modules_of_the_binary_respect_their_layers() {
     let sample = "use crate::{a::{x, y},\n b}; crate::c::z(1, w); super::v; super::super::d";
     assert_eq!(Vec::from_iter(referenced_modules(sample, 2)), ["a", "b", "c", "d"]);
-    let level = |name: &str| BINARY_LAYERS.split(' ').position(|layer| layer == name);
+    let level = |name: &str| BINARY_MODULE_LAYERS.split(' ').position(|layer| layer == name);
     let mut wrong = Vec::new();
     for path in tracked_files("src/*.rs") {
-        let (text, module) = (read(&path), path.with_extension(""));
+        let (text, module) = (read_repo_file(&path), path.with_extension(""));
         let layer = module.iter().nth(1).expect("it is below src").to_string_lossy();
         let code =
             Vec::from_iter(text.lines().filter(|line| !line.trim_start().starts_with("//"))).join("\n");
@@ -193,7 +193,7 @@ fn the_modules_of_the_binary_respect_their_layers() {
 #[test]
 fn pure_crates_are_no_std() {
     for path in ["storage/page/src/lib.rs", "storage/protocol/src/lib.rs"] {
-        assert!(read(Path::new(path)).contains("#![no_std]"), "{path} must be no_std");
+        assert!(read_repo_file(Path::new(path)).contains("#![no_std]"), "{path} must be no_std");
     }
 }
 
@@ -201,7 +201,7 @@ fn pure_crates_are_no_std() {
 fn files_are_short_and_free_of_banned_constructs() {
     let mut wrong = Vec::new();
     for path in tracked_files("*.rs") {
-        let text = read(&path);
+        let text = read_repo_file(&path);
         let lines = text.lines().count();
         if lines > MAX_FILE_LINES {
             wrong.push(format!("{}: {lines} lines, more than {MAX_FILE_LINES}", path.display()));
@@ -253,13 +253,13 @@ fn functions_fit_a_screen() {
     assert_eq!(function_spans("fn a();\npub fn b(\n) {\n    {}\n}\n"), [("a", 1, 1), ("b", 2, 4)]);
     let mut long: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for path in tracked_files("*.rs") {
-        for (name, line, length) in function_spans(&read(&path)) {
+        for (name, line, length) in function_spans(&read_repo_file(&path)) {
             if length > MAX_FUNCTION_LINES {
                 long.entry(name.into()).or_default().push(format!("{}:{line}: {length}", path.display()));
             }
         }
     }
-    let exempt = read(Path::new("conformance/long_functions.txt"));
+    let exempt = read_repo_file(Path::new("conformance/long_functions.txt"));
     long.retain(|name, places| places.len() > exempt.lines().filter(|line| line == name).count());
     assert!(long.is_empty(), "longer than {MAX_FUNCTION_LINES} lines: {long:#?}");
 }
@@ -272,7 +272,7 @@ fn documents_name_paths_that_exist() {
     let (files, mut missing) = (tracked_files("*"), Vec::new());
     for document in tracked_files("*.md") {
         let home = document.parent().expect("a file has a directory");
-        let prose: String = read(&document).split("```").step_by(2).collect();
+        let prose: String = read_repo_file(&document).split("```").step_by(2).collect();
         let links = prose.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
         for named in prose.split('`').skip(1).step_by(2).chain(links) {
             let begins_here = |(first, _)| {
@@ -316,7 +316,7 @@ fn hard_subsystems_have_a_readme() {
         "wire/README.md",
         "conformance/README.md",
     ] {
-        let text = read(Path::new(path));
+        let text = read_repo_file(Path::new(path));
         assert!(text.lines().count() >= 10, "{path} says too little");
     }
 }
@@ -354,7 +354,8 @@ fn run_and_test_build_the_same_dependencies() {
 #[test]
 fn downcasts_to_the_session_do_not_spread() {
     let downcast = concat!("Session", "::from_tx(");
-    let count: usize = tracked_files("*.rs").iter().map(|path| read(path).matches(downcast).count()).sum();
+    let count: usize =
+        tracked_files("*.rs").iter().map(|path| read_repo_file(path).matches(downcast).count()).sum();
     assert!(count <= MAX_SESSION_DOWNCASTS, "{count} uses of {downcast}): take what you need as an argument");
 }
 
@@ -370,7 +371,8 @@ fn has_doctest(text: &str) -> bool {
 #[test]
 fn there_are_no_doctests() {
     assert!(has_doctest("/// ```\n/// ```") && !has_doctest("//! ```text\n//! ```"));
-    let found = Vec::from_iter(tracked_files("*.rs").into_iter().filter(|path| has_doctest(&read(path))));
+    let found =
+        Vec::from_iter(tracked_files("*.rs").into_iter().filter(|path| has_doctest(&read_repo_file(path))));
     assert!(found.is_empty(), "mark the block as text, or make it a unit test: {found:?}");
 }
 
@@ -396,7 +398,7 @@ fn targets_with_testing_disabled_contain_no_tests() {
         let modules =
             if file.ends_with("lib.rs") { file.with_file_name("") } else { file.with_extension("") };
         for path in tracked_files(&modules.join("*.rs").to_string_lossy()).into_iter().chain([file]) {
-            let has_tests = ["#[test]", "::test]"].iter().any(|mark| read(&path).contains(mark));
+            let has_tests = ["#[test]", "::test]"].iter().any(|mark| read_repo_file(&path).contains(mark));
             assert!(!has_tests, "{} has tests: remove `test = false` from {package}", path.display());
         }
     }
@@ -407,7 +409,9 @@ fn targets_with_testing_disabled_contain_no_tests() {
 #[test]
 fn long_tests_are_integration_tests_that_exist() {
     let (targets, mut main) = (workspace_targets(), PathBuf::new());
-    for line in read(Path::new(".config/long-tests")).lines().filter(|line| !line.trim().starts_with('#')) {
+    for line in
+        read_repo_file(Path::new(".config/long-tests")).lines().filter(|line| !line.trim().starts_with('#'))
+    {
         if !line.starts_with(' ')
             && let Some((_area, binary)) = line.split_once(' ')
         {
@@ -420,7 +424,7 @@ fn long_tests_are_integration_tests_that_exist() {
         }
         for name in line.split_whitespace().map(|name| name.trim_start_matches('!')) {
             let (module, test) = name.rsplit_once("::").unwrap_or(("main", name));
-            let text = read(&main.with_file_name(module.replace("::", "/") + ".rs"));
+            let text = read_repo_file(&main.with_file_name(module.replace("::", "/") + ".rs"));
             assert!(test.is_empty() || text.contains(&format!("fn {test}()")), "there is no test {name}");
         }
     }
@@ -439,7 +443,7 @@ fn heaps_are_opened_in_one_place() {
         "engine/statement/src/open.rs",
     ];
     let opens = |path: &PathBuf| {
-        let code: String = read(path).split_whitespace().collect();
+        let code: String = read_repo_file(path).split_whitespace().collect();
         code.contains("engine.heap(") || code.contains("engine().heap(")
     };
     let sources = [tracked_files("engine/*/src/*.rs"), tracked_files("src/*.rs")].concat();
@@ -456,7 +460,8 @@ fn heaps_are_opened_in_one_place() {
 fn plans_are_run_in_one_place() {
     const ALLOWED_FILES: [&str; 2] =
         ["engine/statement/src/plan_cache/executions.rs", "engine/statement/src/running.rs"];
-    let runs = |path: &PathBuf| !path.starts_with("engine/exec") && read(path).contains("Execution::new(");
+    let runs =
+        |path: &PathBuf| !path.starts_with("engine/exec") && read_repo_file(path).contains("Execution::new(");
     let sources = [tracked_files("engine/*/src/*.rs"), tracked_files("src/*.rs")].concat();
     assert_eq!(
         Vec::from_iter(sources.into_iter().filter(runs)),
@@ -469,7 +474,8 @@ fn plans_are_run_in_one_place() {
 /// necessarily a system column.
 #[test]
 fn the_planner_does_not_classify_attributes_by_their_sign() {
-    let compares = |path: &PathBuf| ["attno < 0", "attno >= 0"].iter().any(|form| read(path).contains(form));
+    let compares =
+        |path: &PathBuf| ["attno < 0", "attno >= 0"].iter().any(|form| read_repo_file(path).contains(form));
     let found = Vec::from_iter(tracked_files("engine/plan/src/*.rs").into_iter().filter(compares));
     assert!(found.is_empty(), "match on AttributeKind: {found:?}");
 }
@@ -480,8 +486,9 @@ fn the_planner_does_not_classify_attributes_by_their_sign() {
 fn function_and_error_properties_are_defined_in_one_place() {
     const FUNCTION_PROPERTIES_FILE: &str = "engine/catalog/src/function_properties.rs";
     const EXPRESSION_PROPERTIES_FILE: &str = "engine/analyze/src/properties.rs";
-    let sources =
-        Vec::from_iter(tracked_files("engine/*/src/*.rs").into_iter().map(|path| (read(&path), path)));
+    let sources = Vec::from_iter(
+        tracked_files("engine/*/src/*.rs").into_iter().map(|path| (read_repo_file(&path), path)),
+    );
     let check = |forms: &[&str], homes: &[&str]| {
         for (text, path) in
             sources.iter().filter(|(_, path)| !homes.iter().any(|home| path == Path::new(home)))

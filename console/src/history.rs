@@ -108,7 +108,7 @@ impl LoadHistory {
     /// Builds the update to send to another instance, given that instance's own update `theirs`. It has the samples
     /// (oldest first) and events that the other instance lacks.
     pub fn build_update(&self, theirs: &HistoryUpdate) -> HistoryUpdate {
-        let digest = self.events.digest();
+        let digest = self.events.events_digest();
         let lacks_events = theirs.events_digest.is_some_and(|theirs| theirs != digest);
         let events = if lacks_events { self.events.encode_recent() } else { Vec::new() };
         let theirs = BTreeMap::from_iter(theirs.known.iter().cloned());

@@ -119,7 +119,7 @@ impl Console {
                 let direct = self
                     .host
                     .log_in(visitor, &user, &database, AuthProof::Password(&password), SESSION_SETTINGS)
-                    .map_err(http_error)?;
+                    .map_err(to_http_error)?;
                 direct.session.log_connection();
                 Ok(self
                     .logins
@@ -137,7 +137,7 @@ impl Console {
                 let viewer = query_viewer_privileges(session(None)?)?;
                 self.history
                     .build_report(&viewer, &period, by.unwrap_or(Dimension::Wait), &top, now_s())
-                    .map_err(http_error)
+                    .map_err(to_http_error)
             }
             ApiRequest::Events => {
                 require_privilege(&query_session_info(&mut session(None)?)?, MONITOR_PRIVILEGE)?;
@@ -150,7 +150,7 @@ impl Console {
                 Ok(self
                     .history
                     .plan_text(&viewer, StatementKey(usesysid, datid, id), plan)
-                    .map_err(http_error)?
+                    .map_err(to_http_error)?
                     .into())
             }
             ApiRequest::Databases => query_json(&mut session(None)?, LIST_DATABASES_SQL, &[]),
@@ -197,13 +197,13 @@ impl Console {
             (database.unwrap_or(&login.database), AuthProof::EarlierLogin(login.credential));
         self.host
             .log_in(visitor, &login.user, database, proof, SESSION_SETTINGS)
-            .inspect(|direct| direct.session.mark_as_observer())
+            .inspect(|direct| direct.session.exclude_from_history())
             .inspect_err(|error| {
                 if error.code() == code::INVALID_PASSWORD {
                     self.logins.remove(ticket);
                 }
             })
-            .map_err(http_error)
+            .map_err(to_http_error)
     }
 }
 
@@ -221,10 +221,10 @@ fn query_viewer_privileges(mut session: DirectSession) -> Result<ViewerPrivilege
 }
 
 fn query_json(session: &mut DirectSession, query: &str, parameters: &[String]) -> Result<Value, HttpError> {
-    session.run_and_sync(|session| session.select_json(query, parameters)).map_err(http_error)
+    session.run_and_sync(|session| session.select_json(query, parameters)).map_err(to_http_error)
 }
 
-fn http_error(error: PgError) -> HttpError {
+fn to_http_error(error: PgError) -> HttpError {
     let status = match error.code() {
         code::INVALID_PASSWORD | code::INVALID_AUTHORIZATION_SPECIFICATION => StatusCode::UNAUTHORIZED,
         code::INSUFFICIENT_PRIVILEGE => StatusCode::FORBIDDEN,

@@ -71,13 +71,13 @@ enum TypeHint {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Parameter {
     name: String,
-    value: Field,
+    value: ParameterValue,
     type_hint: Option<TypeHint>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-enum Field {
+enum ParameterValue {
     IsNull(bool),
     BooleanValue(bool),
     LongValue(i64),
@@ -176,20 +176,20 @@ impl Parameter {
             TypeHint::Decimal => types::NUMERIC,
         });
         let (own, text) = match &self.value {
-            Field::IsNull(true) => return Ok((hinted.unwrap_or(0), None)),
-            Field::IsNull(false) => return Err("isNull can only be true"),
-            Field::BooleanValue(value) => (types::BOOL, value.to_string()),
-            Field::LongValue(value) => (types::INT8, value.to_string()),
-            Field::DoubleValue(value) => (types::FLOAT8, value.get().trim_matches('"').into()),
-            Field::StringValue(value) => (types::VARCHAR, value.clone()),
-            Field::BlobValue(value) => (
+            ParameterValue::IsNull(true) => return Ok((hinted.unwrap_or(0), None)),
+            ParameterValue::IsNull(false) => return Err("isNull can only be true"),
+            ParameterValue::BooleanValue(value) => (types::BOOL, value.to_string()),
+            ParameterValue::LongValue(value) => (types::INT8, value.to_string()),
+            ParameterValue::DoubleValue(value) => (types::FLOAT8, value.get().trim_matches('"').into()),
+            ParameterValue::StringValue(value) => (types::VARCHAR, value.clone()),
+            ParameterValue::BlobValue(value) => (
                 types::BYTEA,
                 format!(
                     "\\x{}",
-                    redoubt_wire::token::hex(&from_base64(value).ok_or("blobValue is not base64")?)
+                    redoubt_wire::token::to_hex(&from_base64(value).ok_or("blobValue is not base64")?)
                 ),
             ),
-            Field::ArrayValue(_) => return Err("Array parameters are not supported"),
+            ParameterValue::ArrayValue(_) => return Err("Array parameters are not supported"),
         };
         Ok((hinted.unwrap_or(own), Some(text)))
     }

@@ -46,7 +46,7 @@ type FindAccessKeyFn = dyn Fn(&str) -> Result<Option<AccessKey>, String> + Send 
 #[derive(Clone)]
 struct Api {
     sessions: Arc<Sessions>,
-    find_key: Arc<FindAccessKeyFn>,
+    find_access_key: Arc<FindAccessKeyFn>,
 }
 
 /// Returns the HTTP routes of the five operations. `find_key` looks up an access key ID, and may block.
@@ -56,7 +56,7 @@ pub fn routes(
 ) -> Router {
     Router::new()
         .route("/{operation}", post(handle_request))
-        .with_state(Api { sessions: Sessions::new(host), find_key: Arc::new(find_key) })
+        .with_state(Api { sessions: Sessions::new(host), find_access_key: Arc::new(find_key) })
 }
 
 async fn handle_request(
@@ -121,7 +121,7 @@ impl Api {
             return Err(too_large());
         }
         let signature = Signature::parse(head)?;
-        let (find_key, id) = (self.find_key.clone(), signature.key_id.to_owned());
+        let (find_key, id) = (self.find_access_key.clone(), signature.key_id.to_owned());
         let key = tokio::task::spawn_blocking(move || find_key(&id))
             .await
             .map_err(ApiError::internal)?

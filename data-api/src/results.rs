@@ -35,7 +35,7 @@ pub(crate) fn execute(
     let completed = direct.execute(sql, parameters, &mut |columns, values, env| {
         let fields = writer.encode_row(columns, values, env)?;
         if !is_formatted {
-            records.push(Value::from_iter(fields.into_iter().map(Field::into_tagged_json)));
+            records.push(Value::from_iter(fields.into_iter().map(ResultField::into_tagged_json)));
             return Ok(());
         }
         let members = columns
@@ -49,7 +49,7 @@ pub(crate) fn execute(
             Err(unsupported_result_error("the formatted result is larger than 10 MiB"))
         }
     })?;
-    let updated: Option<u64> = match Vec::from_iter(completed.tag.split(' '))[..] {
+    let updated: Option<u64> = match Vec::from_iter(completed.command_tag.split(' '))[..] {
         ["INSERT" | "UPDATE" | "DELETE" | "MERGE", .., rows] => rows.parse().ok(),
         _ => None,
     };
@@ -85,7 +85,7 @@ pub(crate) fn execute_batch(
         direct.execute(sql, parameters, &mut |columns, values, env| {
             if first.is_empty() {
                 first.extend(
-                    writer.encode_row(columns, values, env)?.into_iter().map(Field::into_tagged_json),
+                    writer.encode_row(columns, values, env)?.into_iter().map(ResultField::into_tagged_json),
                 );
             }
             Ok(())
@@ -101,13 +101,13 @@ fn unsupported_result_error(message: &str) -> PgError {
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message).routine(UNSUPPORTED_RESULT_ROUTINE)
 }
 
-struct Field {
+struct ResultField {
     /// The value's Data API type. For an array, the type of its elements.
     type_name: &'static str,
     value: Value,
 }
 
-impl Field {
+impl ResultField {
     fn into_tagged_json(self) -> Value {
         match self.value {
             Value::Null => json!({ "isNull": true }),
@@ -125,7 +125,7 @@ struct RowEncoder {
 }
 
 impl RowEncoder {
-    fn count_bytes(&mut self, bytes: usize) -> PgResult<()> {
+    fn add_result_bytes(&mut self, bytes: usize) -> PgResult<()> {
         self.result_bytes += bytes;
         if self.result_bytes <= MAX_RESULT_BYTES {
             Ok(())
@@ -139,8 +139,8 @@ impl RowEncoder {
         columns: &[OutputColumn],
         values: &[Datum],
         env: &dyn Env,
-    ) -> PgResult<Vec<Field>> {
-        self.count_bytes(7)?;
+    ) -> PgResult<Vec<ResultField>> {
+        self.add_result_bytes(7)?;
         columns
             .iter()
             .zip(values)
@@ -164,15 +164,15 @@ impl RowEncoder {
         }
     }
 
-    fn encode_field(&mut self, value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Field> {
-        self.count_bytes(4)?;
+    fn encode_field(&mut self, value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<ResultField> {
+        self.add_result_bytes(4)?;
         let (type_name, mut text) = (self.api_type_name(type_oid), Vec::new());
         match value {
-            Datum::Null => return Ok(Field { type_name, value: Value::Null }),
+            Datum::Null => return Ok(ResultField { type_name, value: Value::Null }),
             Datum::Bytea(bytes) if type_oid == types::BYTEA => {
                 return self
-                    .count_bytes(bytes.len())
-                    .map(|()| Field { type_name: "blob", value: to_base64(bytes).into() });
+                    .add_result_bytes(bytes.len())
+                    .map(|()| ResultField { type_name: "blob", value: to_base64(bytes).into() });
             }
             Datum::Array(array) if array.dims.len() > 1 => {
                 return Err(unsupported_result_error("the result contains a multidimensional array"));
@@ -186,7 +186,7 @@ impl RowEncoder {
                         value => Ok(value),
                     }
                 });
-                return Ok(Field {
+                return Ok(ResultField {
                     value: elements.collect::<PgResult<_>>()?,
                     type_name: self.api_type_name(array.elem_type),
                 });
@@ -197,7 +197,7 @@ impl RowEncoder {
             }
             _ => io::output(value, type_oid, env, &mut text)?,
         }
-        self.count_bytes(text.len())?;
+        self.add_result_bytes(text.len())?;
         let text = String::from_utf8_lossy(&text);
         let (kind, value) = match (type_name, text.parse::<i64>()) {
             ("boolean", _) => (type_name, (text == "t").into()),
@@ -213,7 +213,7 @@ impl RowEncoder {
             ),
             _ => (type_name, text.into()),
         };
-        Ok(Field { type_name: kind, value })
+        Ok(ResultField { type_name: kind, value })
     }
 }
 

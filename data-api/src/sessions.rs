@@ -34,7 +34,7 @@ pub(crate) struct ApiSessionHandle {
     role: String,
     instance: Arc<Instance>,
     cancel_key: (i32, CancelSecret),
-    jobs: mpsc::Sender<Event>,
+    event_sender: mpsc::Sender<Event>,
     call_permit: Arc<Semaphore>,
 }
 
@@ -42,7 +42,7 @@ enum Event {
     /// Work to run in the session. It returns whether the session is still usable.
     Job(Box<dyn FnOnce(&mut DirectSession) -> bool + Send>),
     Interrupted,
-    Dropped,
+    HandleDropped,
 }
 
 /// The time at which a call times out.
@@ -141,13 +141,19 @@ impl Sessions {
             };
             direct.session.log_connection();
             direct.session.report_connected();
-            let ((jobs, events), id) = (mpsc::channel(), redoubt_wire::token::new_secret());
+            let ((event_sender, events), id) = (mpsc::channel(), redoubt_wire::token::new_secret());
             let (waker, cancel_key) =
-                (jobs.clone(), (direct.session.process_id(), direct.session.cancel_secret()));
+                (event_sender.clone(), (direct.session.process_id(), direct.session.cancel_secret()));
             direct.session.on_interrupt(move || drop(waker.send(Event::Interrupted)));
             let (instance, call_permit) = (sessions.host.instance.clone(), Arc::new(Semaphore::new(1)));
-            let handle =
-                Arc::new(ApiSessionHandle { id: id.clone(), role, instance, cancel_key, jobs, call_permit });
+            let handle = Arc::new(ApiSessionHandle {
+                id: id.clone(),
+                role,
+                instance,
+                cancel_key,
+                event_sender,
+                call_permit,
+            });
             sessions.transactions.lock().extend(is_transaction.then(|| (id.clone(), handle.clone())));
             if tell.send(Ok(handle)).is_ok() {
                 sessions.run_session(&mut direct, &events);
@@ -181,7 +187,8 @@ impl Sessions {
 
 impl ApiSessionHandle {
     async fn run_command(self: Arc<Self>, sql: &'static str) -> Result<String, ApiError> {
-        self.run(false, move |direct, _| Ok(direct.execute(sql, &[], &mut |_, _, _| Ok(()))?.tag)).await
+        self.run(false, move |direct, _| Ok(direct.execute(sql, &[], &mut |_, _, _| Ok(()))?.command_tag))
+            .await
     }
 
     /// Runs one API call in the session. At its timeout the call is cancelled, unless `continue_after_timeout` is set.
@@ -207,7 +214,7 @@ impl ApiSessionHandle {
             drop(tell.send((result, turn)));
             !is_fatal
         };
-        self.jobs.send(Event::Job(Box::new(job))).map_err(|_| transaction_not_found())?;
+        self.event_sender.send(Event::Job(Box::new(job))).map_err(|_| transaction_not_found())?;
         // This is a separate task so that the timeout applies even if the caller has disconnected.
         let watch = tokio::spawn(async move {
             let mut ended = timeout_at(deadline.0.into(), &mut done).await;
@@ -234,6 +241,6 @@ impl ApiSessionHandle {
 
 impl Drop for ApiSessionHandle {
     fn drop(&mut self) {
-        let _ended_already = self.jobs.send(Event::Dropped);
+        let _ended_already = self.event_sender.send(Event::HandleDropped);
     }
 }

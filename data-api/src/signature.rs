@@ -4,7 +4,7 @@ use crate::fault::{ApiError, ApiErrorKind};
 use axum::http::request::Parts;
 use chrono::{NaiveDateTime, Utc};
 use redoubt_session::scram::hmac;
-use redoubt_wire::token::{hex, secrets_match};
+use redoubt_wire::token::{secrets_match, to_hex};
 use sha2::{Digest, Sha256};
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -15,7 +15,7 @@ pub(crate) struct Signature<'a> {
     pub key_id: &'a str,
     /// The credential scope, in the form `DAY/REGION/rds-data/aws4_request`.
     scope: &'a str,
-    time: &'a str,
+    timestamp: &'a str,
     signed_headers: &'a str,
     signature_hex: &'a str,
 }
@@ -28,15 +28,16 @@ impl<'a> Signature<'a> {
                 .with_message("the request needs an AWS4-HMAC-SHA256 signature over Host and X-Amz-Date")
         };
         let claim = Self::from_headers(head).ok_or_else(incomplete)?;
-        let time = NaiveDateTime::parse_from_str(claim.time, "%Y%m%dT%H%M%SZ").map_err(|_| incomplete())?;
+        let time =
+            NaiveDateTime::parse_from_str(claim.timestamp, "%Y%m%dT%H%M%SZ").map_err(|_| incomplete())?;
         if (time.and_utc() - Utc::now()).num_seconds().abs() > MAX_CLOCK_SKEW_S {
             return Err(ApiErrorKind::InvalidSignature.with_message(format!(
                 "Signature expired: {} is more than {MAX_CLOCK_SKEW_S} s from the server's time",
-                claim.time
+                claim.timestamp
             )));
         }
         match Vec::from_iter(claim.scope.split('/'))[..] {
-            [day, _, "rds-data", "aws4_request"] if claim.time.get(..8) == Some(day) => Ok(claim),
+            [day, _, "rds-data", "aws4_request"] if claim.timestamp.get(..8) == Some(day) => Ok(claim),
             _ => Err(ApiErrorKind::InvalidSignature
                 .with_message("the credential must be scoped to the request's day and the service rds-data")),
         }
@@ -56,7 +57,7 @@ impl<'a> Signature<'a> {
         is_complete.then_some(Signature {
             key_id,
             scope,
-            time: header("x-amz-date")?,
+            timestamp: header("x-amz-date")?,
             signed_headers,
             signature_hex: field("Signature=")?,
         })
@@ -74,12 +75,13 @@ impl<'a> Signature<'a> {
             });
             request += &format!("{name}:{}\n", Vec::from_iter(values).join(","));
         }
-        request += &format!("\n{}\n{}", self.signed_headers, hex(&Sha256::digest(body)));
-        let text = format!("{ALGORITHM}\n{}\n{}\n{}", self.time, self.scope, hex(&Sha256::digest(request)));
+        request += &format!("\n{}\n{}", self.signed_headers, to_hex(&Sha256::digest(body)));
+        let text =
+            format!("{ALGORITHM}\n{}\n{}\n{}", self.timestamp, self.scope, to_hex(&Sha256::digest(request)));
         let steps = self.scope.split('/').chain([text.as_str()]);
         let expected = steps
             .fold(format!("AWS4{secret}").into_bytes(), |key, step| hmac(&key, &[step.as_bytes()]).to_vec());
-        match secrets_match(hex(&expected).as_bytes(), self.signature_hex.as_bytes()) {
+        match secrets_match(to_hex(&expected).as_bytes(), self.signature_hex.as_bytes()) {
             true => Ok(()),
             false => Err(ApiErrorKind::InvalidSignature
                 .with_message("the signature does not match the request and the secret key")),

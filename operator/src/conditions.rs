@@ -8,7 +8,7 @@ use kube::runtime::events::EventType;
 
 /// Builds the new conditions from `outcomes`. Each outcome is paired with the name of its condition, which is true if
 /// the outcome is `Ok`.
-pub async fn update(
+pub async fn update_conditions(
     namespace: &NamespaceClient,
     object: &impl NamespacedObject,
     before: &[Condition],

@@ -46,7 +46,7 @@ pub enum MemberKind {
 #[derive(Clone, Copy, Debug)]
 pub struct Pod {
     pub health: Health,
-    pub revision: Revision,
+    pub revision: PodRevision,
     pub is_writer: bool,
 }
 
@@ -64,7 +64,7 @@ pub enum Health {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Revision {
+pub enum PodRevision {
     Current,
     Outdated,
     /// The pod uses different data formats, so it cannot run together with up-to-date pods.
@@ -101,7 +101,7 @@ pub enum NodeState {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision {
-    pub runs_nodes: bool,
+    pub should_run_nodes: bool,
     pub instance_replicas: usize,
     pub step: Step,
 }
@@ -127,7 +127,7 @@ pub fn decide(wanted: DesiredState, observed: &ObservedState) -> Decision {
     if observed
         .slots
         .iter()
-        .any(|seat| seat.pod.is_some_and(|pod| pod.revision == Revision::IncompatibleFormats))
+        .any(|seat| seat.pod.is_some_and(|pod| pod.revision == PodRevision::IncompatibleFormats))
     {
         return stop_all(wanted, observed);
     }
@@ -137,7 +137,7 @@ pub fn decide(wanted: DesiredState, observed: &ObservedState) -> Decision {
         .or_else(|| retire_instances(observed, instance_replicas.max(observed.instance_replicas)))
         .or_else(|| move_writer_before_scale_down(wanted, observed))
         .unwrap_or_else(|| rolling_update_step(wanted, observed, instance_replicas));
-    Decision { runs_nodes: true, instance_replicas, step }
+    Decision { should_run_nodes: true, instance_replicas, step }
 }
 
 /// Returns the pod's current member, which is the last one that joined under the pod's name.
@@ -170,7 +170,7 @@ impl PodSlot {
 
     fn needs_new_pod(&self) -> bool {
         self.pod.is_some_and(|pod| {
-            pod.revision != Revision::Current || self.claim_state == ClaimState::Terminating
+            pod.revision != PodRevision::Current || self.claim_state == ClaimState::Terminating
         })
     }
 }
@@ -191,10 +191,10 @@ fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
             "manual action: the deleted claim of {} holds a copy that is needed",
             node.name
         ));
-        return Decision { runs_nodes: true, instance_replicas: observed.instance_replicas, step };
+        return Decision { should_run_nodes: true, instance_replicas: observed.instance_replicas, step };
     }
-    let runs_nodes = observed.slots_of_kind(MemberKind::Instance).any(|seat| seat.pod.is_some());
-    Decision { runs_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) }
+    let should_run_nodes = observed.slots_of_kind(MemberKind::Instance).any(|seat| seat.pod.is_some());
+    Decision { should_run_nodes, instance_replicas: 0, step: Step::Wait("all members to stop".into()) }
 }
 
 /// Returns the replica count for the instances' StatefulSet. The count decreases only if the writer's pod is known to
@@ -268,10 +268,10 @@ fn move_writer_before_scale_down(wanted: DesiredState, observed: &ObservedState)
     observed
         .writer()
         .filter(|writer| writer.ordinal > wanted.readers && writer.has_health(Health::Serving))?;
-    switch_over(observed, wanted.readers + 1)
+    switchover_step(observed, wanted.readers + 1)
 }
 
-fn switch_over(observed: &ObservedState, below: usize) -> Option<Step> {
+fn switchover_step(observed: &ObservedState, below: usize) -> Option<Step> {
     let fit = observed
         .serving_slots(MemberKind::Instance)
         .filter(|seat| seat.ordinal < below && !seat.needs_new_pod());
@@ -314,7 +314,7 @@ fn rolling_update_step(wanted: DesiredState, observed: &ObservedState, replicas:
     {
         return Step::Evict(reader.name.clone());
     }
-    match switch_over(observed, replicas) {
+    match switchover_step(observed, replicas) {
         Some(step) if writer.needs_new_pod() => step,
         _ if writer.has_health(Health::Serving) && !writer.needs_new_pod() => Step::Settled,
         _ => Step::Wait(format!("{} to serve", writer.name)),

@@ -3,7 +3,7 @@
 use crate::api::{Cluster, ClusterSpec};
 use crate::error::{Error, Result, refuse_if};
 use crate::manifests::{
-    CLUSTER_LABEL, CONTAINER_NAME, DATA_DIRECTORY, MANAGER_NAME, RECORD_ENTRY, REVISION_ANNOTATION,
+    CLUSTER_LABEL, CONTAINER_NAME, DATA_DIRECTORY, MANAGER_NAME, RECORD_CONFIG_MAP_KEY, REVISION_ANNOTATION,
 };
 use crate::observe::{container_status, last_lines, startup_failure};
 use crate::record::{ClusterRecord, is_within_folder};
@@ -98,7 +98,7 @@ impl NamespaceClient {
 
     /// Deletes exactly this object, identified by its UID, and not a newer one with the same name.
     pub async fn delete<K: NamespacedObject>(&self, object: &K) -> Result {
-        match self.api::<K>().delete(&object.name_any(), &delete_by_uid(object)).await {
+        match self.api::<K>().delete(&object.name_any(), &delete_params_for_uid(object)).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             deleted => Ok(deleted.map(drop)?),
         }
@@ -131,7 +131,7 @@ impl NamespaceClient {
         cluster: &str,
     ) -> Result<Option<(ClusterRecord, Option<String>)>> {
         let Some(state) = self.get::<ConfigMap>(&format!("{cluster}-state")).await? else { return Ok(None) };
-        let text = state.data.as_ref().and_then(|data| data.get(RECORD_ENTRY));
+        let text = state.data.as_ref().and_then(|data| data.get(RECORD_CONFIG_MAP_KEY));
         text.map(|text| Ok((serde_json::from_str(text)?, state.resource_version()))).transpose()
     }
 
@@ -139,7 +139,8 @@ impl NamespaceClient {
     /// folder of the cluster `source`.
     pub async fn dependent_clusters(&self, source: &str, folder: &str) -> Result<Vec<(String, ClusterSpec)>> {
         let dependent = |state: ConfigMap| {
-            let record: ClusterRecord = serde_json::from_str(state.data.as_ref()?.get(RECORD_ENTRY)?).ok()?;
+            let record: ClusterRecord =
+                serde_json::from_str(state.data.as_ref()?.get(RECORD_CONFIG_MAP_KEY)?).ok()?;
             is_within_folder(&record.origin?.1, folder)
                 .then_some((state.labels().get(CLUSTER_LABEL)?.clone(), record.spec))
         };
@@ -223,7 +224,7 @@ impl NamespaceClient {
                 }
             };
             let ((), output, errors, status) =
-                tokio::join!(write, read(process.stdout()), read(process.stderr()), status);
+                tokio::join!(write, read_output(process.stdout()), read_output(process.stderr()), status);
             let status = json!(status);
             let said = if errors.is_empty() {
                 status["message"].to_string()
@@ -260,11 +261,11 @@ pub fn has_finalizer(object: &impl ResourceExt) -> bool {
     object.finalizers().iter().any(|name| name == FINALIZER)
 }
 
-pub fn delete_by_uid(object: &impl ResourceExt) -> DeleteParams {
+pub fn delete_params_for_uid(object: &impl ResourceExt) -> DeleteParams {
     DeleteParams::default().preconditions(Preconditions { uid: object.uid(), resource_version: None })
 }
 
-async fn read(stream: Option<impl AsyncRead + Unpin>) -> String {
+async fn read_output(stream: Option<impl AsyncRead + Unpin>) -> String {
     let mut bytes = Vec::new();
     if let Some(stream) = stream {
         let _the_status_tells = stream.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await;

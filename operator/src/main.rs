@@ -46,7 +46,7 @@ struct Operator {
     recorder: Recorder,
     /// The default image, for clusters that do not specify one.
     server_image: String,
-    started: Instant,
+    started_at: Instant,
     caches: Mutex<HashMap<String, (ReconcileCache, Instant)>>,
 }
 
@@ -79,7 +79,7 @@ async fn run(server_image: &str, namespace: Option<&str>) -> Result<(), Box<dyn 
         recorder: Recorder::new(client.clone(), manifests::MANAGER_NAME.into()),
         client,
         server_image: server_image.into(),
-        started: Instant::now(),
+        started_at: Instant::now(),
         caches: Mutex::default(),
     });
     let cluster_of = |pod: Pod| {

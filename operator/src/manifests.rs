@@ -32,7 +32,7 @@ pub const CONTAINER_NAME: &str = "redoubt";
 pub const DATA_DIRECTORY: &str = "/var/lib/redoubt/data";
 pub const KEYS_FOLDER: &str = "/etc/redoubt/encryption";
 pub const TLS_FOLDER: &str = "/etc/redoubt/tls";
-pub const RECORD_ENTRY: &str = "record.json";
+pub const RECORD_CONFIG_MAP_KEY: &str = "record.json";
 
 pub struct Manifests<'a> {
     pub cluster: &'a Cluster,
@@ -125,7 +125,7 @@ impl Manifests<'_> {
     /// Returns the ConfigMap that contains the cluster's record and the configuration files for the init task.
     pub fn state_config_map(&self) -> Value {
         let mut data = config::config_files(self.record);
-        data[RECORD_ENTRY] = json!(json!(self.record).to_string());
+        data[RECORD_CONFIG_MAP_KEY] = json!(json!(self.record).to_string());
         self.retained_object("v1", "ConfigMap", "state", json!({ "data": data }))
     }
 

@@ -1,6 +1,8 @@
 //! Converts the Kubernetes objects and the cluster's status report into the input of `decide`.
 
-use crate::decide::{self, ClaimState, Health, MemberKind, ObservedState, PodSlot, Revision, member_for_pod};
+use crate::decide::{
+    self, ClaimState, Health, MemberKind, ObservedState, PodRevision, PodSlot, member_for_pod,
+};
 use crate::manifests::{FORMATS_ANNOTATION, MEMBER_LABEL, Manifests, ORIGIN_ANNOTATION, REVISION_ANNOTATION};
 use crate::report::{Report, ReportHistory, Role};
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
@@ -50,7 +52,7 @@ impl ClusterView {
         let seat = |(name, kind): (&String, MemberKind)| {
             let pod = self.pods.get(name).map(|pod| decide::Pod {
                 health: self.health(pod, kind, history),
-                revision: revision(pod, &manifests.annotations(kind)),
+                revision: pod_revision(pod, &manifests.annotations(kind)),
                 is_writer: self.writer_pod() == Some(name),
             });
             let claim_state = match self.claims.get(name) {
@@ -146,13 +148,13 @@ pub fn last_lines(text: &str) -> String {
     joined[joined.ceil_char_boundary(joined.len().saturating_sub(700))..].into()
 }
 
-fn revision(pod: &Pod, wanted: &BTreeMap<&str, String>) -> Revision {
+fn pod_revision(pod: &Pod, wanted: &BTreeMap<&str, String>) -> PodRevision {
     let differs = |key| wanted.get(key).is_some_and(|value| pod.annotations().get(key) != Some(value));
     if differs(FORMATS_ANNOTATION) {
-        Revision::IncompatibleFormats
+        PodRevision::IncompatibleFormats
     } else if differs(REVISION_ANNOTATION) || differs(ORIGIN_ANNOTATION) {
-        Revision::Outdated
+        PodRevision::Outdated
     } else {
-        Revision::Current
+        PodRevision::Current
     }
 }

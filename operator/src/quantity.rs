@@ -2,14 +2,16 @@
 
 /// Parses a quantity. Returns `None` if the text is not a valid quantity.
 pub fn parse(text: &str) -> Option<f64> {
-    const SUFFIXES: [(&str, &str); 6] =
+    const DECIMAL_AND_BINARY_SUFFIXES: [(&str, &str); 6] =
         [("k", "Ki"), ("M", "Mi"), ("G", "Gi"), ("T", "Ti"), ("P", "Pi"), ("E", "Ei")];
     let number = text.trim_end_matches(char::is_alphabetic);
     let (value, suffix) = (number.parse::<f64>().ok()?, &text[number.len()..]);
     if let Some(power) = ["", "m", "u", "n"].iter().position(|small| *small == suffix) {
         return Some(value / 1000_f64.powi(power as i32));
     }
-    let power = SUFFIXES.iter().position(|(decimal, binary)| [*decimal, *binary].contains(&suffix))?;
+    let power = DECIMAL_AND_BINARY_SUFFIXES
+        .iter()
+        .position(|(decimal, binary)| [*decimal, *binary].contains(&suffix))?;
     Some(value * if suffix.ends_with('i') { 1024_f64 } else { 1000_f64 }.powi(power as i32 + 1))
 }
 

@@ -22,15 +22,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const BUSY_INTERVAL: Duration = Duration::from_secs(3);
-const SETTLED_INTERVAL: Duration = Duration::from_secs(15);
+const UNSETTLED_REQUEUE_INTERVAL: Duration = Duration::from_secs(3);
+const SETTLED_REQUEUE_INTERVAL: Duration = Duration::from_secs(15);
 /// How often objects are reapplied, in case they have been changed or deleted externally.
 const REAPPLY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// State that is cached between the reconcile passes of one cluster. Losing it only costs time.
 #[derive(Default)]
 pub struct ReconcileCache {
-    history: ReportHistory,
+    report_history: ReportHistory,
     /// For each Kubernetes object, its digest and the time when it was last applied.
     applied_digests: HashMap<String, (String, Instant)>,
     /// The digest of the roles, passwords and databases that were last applied.
@@ -72,7 +72,7 @@ pub async fn reconcile(cached: Arc<Cluster>, operator: Arc<Operator>) -> Result<
     let is_settled =
         if cluster.metadata.deletion_timestamp.is_some() { pass.finalize().await } else { pass.run().await };
     operator.store_cache(uid, memory);
-    Ok(Action::requeue(if is_settled? { SETTLED_INTERVAL } else { BUSY_INTERVAL }))
+    Ok(Action::requeue(if is_settled? { SETTLED_REQUEUE_INTERVAL } else { UNSETTLED_REQUEUE_INTERVAL }))
 }
 
 impl ReconcilePass<'_> {
@@ -91,7 +91,7 @@ impl ReconcilePass<'_> {
             steps.push(self.reconcile_members().await);
             steps.push(self.resize_claims(&self.record.spec.storage.clone(), false).await);
             steps.push(self.upgrade_postgres().await);
-            steps.push(self.record_origin_snapshot().await);
+            steps.push(self.record_source_snapshot().await);
             if let Some(writer) = self.serving_writer() {
                 steps.push(self.apply_roles(&writer).await);
                 steps.push(self.renew_secrets(&writer).await);
@@ -118,7 +118,7 @@ impl ReconcilePass<'_> {
     }
 
     fn observed_state(&self) -> ObservedState {
-        self.view.observed_state(&self.manifests(), &self.cache.history)
+        self.view.observed_state(&self.manifests(), &self.cache.report_history)
     }
 
     fn serving_writer(&self) -> Option<String> {
@@ -148,7 +148,7 @@ impl ReconcilePass<'_> {
         Ok(())
     }
 
-    async fn apply(&mut self, objects: Vec<Value>) -> Result {
+    async fn apply_objects(&mut self, objects: Vec<Value>) -> Result {
         for object in objects {
             let (key, now) =
                 (format!("{}{}", object["kind"], object["metadata"]["name"]), digest(object.to_string()));
@@ -198,7 +198,13 @@ impl ReconcilePass<'_> {
             self.publish_event("Writer", &format!("{writer} is the writer")).await;
         }
         let status = ClusterStatus {
-            conditions: conditions::update(self.namespace, self.cluster, &before.conditions, outcomes).await,
+            conditions: conditions::update_conditions(
+                self.namespace,
+                self.cluster,
+                &before.conditions,
+                outcomes,
+            )
+            .await,
             writer: writer.map(String::from),
             readers: observed.serving_slots(MemberKind::Instance).filter(|seat| !seat.is_writer()).count()
                 as i32,

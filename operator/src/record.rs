@@ -85,7 +85,7 @@ impl ClusterRecord {
 
     /// Returns the initial record for a Cluster that has none yet.
     pub fn initial(cluster: &Cluster) -> Self {
-        let folder = format!("{}{:.8}", folder_prefix(cluster), cluster.uid().unwrap_or_default());
+        let folder = format!("{}{:.8}", archive_folder_prefix(cluster), cluster.uid().unwrap_or_default());
         Self::new(cluster.spec.clone(), folder)
     }
 
@@ -93,7 +93,7 @@ impl ClusterRecord {
     /// earlier Cluster's name owns the leftover data only once its spec is accepted. A record copied from another
     /// namespace gives no ownership either, because it refers to the original cluster's archive.
     pub fn is_owned_by_cluster(&self, cluster: &Cluster) -> bool {
-        self.cluster_uid == cluster.uid() && self.archive_folder.starts_with(&folder_prefix(cluster))
+        self.cluster_uid == cluster.uid() && self.archive_folder.starts_with(&archive_folder_prefix(cluster))
     }
 
     /// Whether the volume exists, which is known once a writer has been seen.
@@ -140,7 +140,7 @@ pub fn is_within_folder(path: &str, folder: &str) -> bool {
     path.split('/').any(|part| part == folder)
 }
 
-fn folder_prefix(cluster: &Cluster) -> String {
+fn archive_folder_prefix(cluster: &Cluster) -> String {
     format!("{}.{}.", cluster.namespace().unwrap_or_default(), cluster.name_any())
 }
 

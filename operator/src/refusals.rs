@@ -151,7 +151,7 @@ mod tests {
 
     /// Asserts that `outcome` is an error that contains `reason`, or is `Ok` if `reason` is empty.
     #[track_caller]
-    fn expect<T>(outcome: Result<T>, reason: &str) {
+    fn assert_outcome<T>(outcome: Result<T>, reason: &str) {
         let said = outcome.err().map(|error| error.to_string()).unwrap_or_default();
         assert!(said.contains(reason) && said.is_empty() == reason.is_empty(), "{said:?}, not {reason:?}");
     }
@@ -180,7 +180,7 @@ mod tests {
             ("source: {restore: {cluster: c, detach: true}}", "only a clone"),
             ("source: {restore: {cluster: c, onDemand: true}}", "only a clone"),
         ] {
-            expect(check_spec(&spec_with_fields(fields)), reason);
+            assert_outcome(check_spec(&spec_with_fields(fields)), reason);
         }
     }
 
@@ -203,26 +203,26 @@ mod tests {
         ] {
             let mut record = ClusterRecord::new(spec_with_fields(old), String::new());
             record.progress.postgres_version = running;
-            expect(check_change(&record, &spec_with_fields(new)), reason);
+            assert_outcome(check_change(&record, &spec_with_fields(new)), reason);
         }
     }
 
     #[test]
     fn incompatible_formats_are_rejected() {
         let (nine, ten) = ("directory 9, catalog 1", "directory 10, catalog 1");
-        expect(accept_formats("", nine, false), "");
-        expect(accept_formats(nine, nine, false), "");
-        expect(accept_formats(nine, ten, false), "set allowDowntime");
-        expect(accept_formats(nine, ten, true), "");
-        expect(accept_formats(ten, nine, true), "too old");
-        expect(accept_formats("", "", true), "did not report");
+        assert_outcome(accept_formats("", nine, false), "");
+        assert_outcome(accept_formats(nine, nine, false), "");
+        assert_outcome(accept_formats(nine, ten, false), "set allowDowntime");
+        assert_outcome(accept_formats(nine, ten, true), "");
+        assert_outcome(accept_formats(ten, nine, true), "too old");
+        assert_outcome(accept_formats("", "", true), "did not report");
         assert_eq!(accept_formats(ten, &format!("{ten}\n{nine}"), false).unwrap(), ten);
     }
 
     #[test]
     fn a_lost_record_does_not_let_nodes_be_scaled_away() {
-        expect(check_existing_claims(6, &spec_with_fields("copies: 3")), "6 storage nodes");
-        expect(check_existing_claims(6, &spec_with_fields("")), "");
-        expect(check_existing_claims(0, &spec_with_fields("copies: 1")), "");
+        assert_outcome(check_existing_claims(6, &spec_with_fields("copies: 3")), "6 storage nodes");
+        assert_outcome(check_existing_claims(6, &spec_with_fields("")), "");
+        assert_outcome(check_existing_claims(0, &spec_with_fields("copies: 1")), "");
     }
 }

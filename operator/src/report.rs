@@ -51,12 +51,12 @@ pub struct Archiver {
 pub struct Group {
     pub pg: u32,
     pub tail: u64,
-    pub change: Option<Change>,
+    pub change: Option<MembershipChange>,
     pub segments: Vec<Segment>,
 }
 
 #[derive(Debug, Deserialize)]
-pub struct Change {
+pub struct MembershipChange {
     pub leaving: u64,
     pub joining: u64,
 }
@@ -73,11 +73,11 @@ pub struct Segment {
 /// as caught up if it has reached the end of the log as of a recent sample.
 #[derive(Default)]
 pub struct ReportHistory {
-    usable_sample: Option<Sample>,
-    newest_sample: Option<Sample>,
+    usable_sample: Option<ReportSample>,
+    newest_sample: Option<ReportSample>,
 }
 
-struct Sample {
+struct ReportSample {
     taken_at: Duration,
     containers: BTreeSet<String>,
     tail_lsn_by_group: BTreeMap<u32, u64>,
@@ -96,7 +96,7 @@ impl ReportHistory {
         if self.newest_sample.as_ref().is_none_or(|sample| taken_at >= sample.taken_at + MIN_SAMPLE_AGE) {
             let tail_lsn_by_group = writer.groups.iter().map(|group| (group.pg, group.tail)).collect();
             self.usable_sample =
-                self.newest_sample.replace(Sample { taken_at, containers, tail_lsn_by_group });
+                self.newest_sample.replace(ReportSample { taken_at, containers, tail_lsn_by_group });
         }
     }
 
@@ -142,7 +142,7 @@ mod tests {
             ("same", 1, 100, None, Health::Serving),
             ("same", 1, 99, None, Health::Behind),
             ("same", 2, 200, None, Health::Behind),
-            ("same", 1, 200, Some(Change { leaving: 3, joining: 7 }), Health::Behind),
+            ("same", 1, 200, Some(MembershipChange { leaving: 3, joining: 7 }), Health::Behind),
             ("restarted", 1, 200, None, Health::Behind),
         ] {
             assert_eq!(history.health(container, Some(node), &writer(200, scl, change)), expected);

@@ -57,9 +57,13 @@ pub async fn reconcile(cached: Arc<Snapshot>, operator: Arc<Operator>) -> Result
     } else {
         create_snapshot(namespace, snapshot).await
     };
-    let conditions =
-        conditions::update(namespace, snapshot, &before.conditions, &[("Ready", outcome.clone().map(drop))])
-            .await;
+    let conditions = conditions::update_conditions(
+        namespace,
+        snapshot,
+        &before.conditions,
+        &[("Ready", outcome.clone().map(drop))],
+    )
+    .await;
     namespace.set_status(snapshot, json!(SnapshotStatus { conditions, ..outcome.unwrap_or(before) })).await?;
     Ok(Action::requeue(RETRY_INTERVAL))
 }

@@ -66,15 +66,15 @@ pub fn apply_spec_script(
 
 /// Returns the SCRAM verifier of a password, so that no statement contains the password itself.
 pub fn scram_verifier(password: &str, salt: &[u8]) -> String {
-    const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
+    const SCRAM_ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
     let (prepared, mut salted) = (stringprep::saslprep(password).unwrap_or(password.into()), [0; 32]);
-    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt, prepared.as_bytes(), &mut salted);
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, SCRAM_ITERATIONS, salt, prepared.as_bytes(), &mut salted);
     let sign = |text: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &salted), text);
     let (stored, server) =
         (digest::digest(&digest::SHA256, sign(b"Client Key").as_ref()), sign(b"Server Key"));
     let [salt, stored, server] =
         [salt, stored.as_ref(), server.as_ref()].map(|bytes| BASE64_STANDARD.encode(bytes));
-    format!("SCRAM-SHA-256${ITERATIONS}:{salt}${stored}:{server}")
+    format!("SCRAM-SHA-256${SCRAM_ITERATIONS}:{salt}${stored}:{server}")
 }
 
 pub fn percent_encode(text: &str) -> String {

@@ -101,7 +101,7 @@ pub(crate) fn create(place: &str, is_full: bool) -> Result<PgLsn> {
 
 /// Makes the running cluster the owner of its archive folder again. This is needed when a copy of the cluster has also
 /// started to archive to that folder.
-pub(crate) fn claim_archive(place: &str) -> Result<PgLsn> {
+pub(crate) fn reclaim_archive_folder(place: &str) -> Result<PgLsn> {
     send_archiver_request(place, &ArchiveRequest::Claim).map(PgLsn)
 }
 
@@ -140,7 +140,7 @@ pub(crate) fn check_archive_is_current(place: &str) -> Result<()> {
 pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<PgLsn> {
     let lsn = send_archiver_request(place, &ArchiveRequest::Flush)?;
     check_archive_is_current(place)?;
-    archiving::open(place, CatalogSource::Store)?.create_snapshot(name, lsn)?;
+    archiving::open(place, CatalogSource::FullListing)?.create_snapshot(name, lsn)?;
     let taken = ArchiverSocketRequest::SnapshotTaken { name: name.into(), lsn: lsn.get() };
     let _only_for_the_console =
         Recipient::Archiver.request::<()>(Path::new(place), &taken, Some(FLUSH_TIMEOUT));
@@ -148,7 +148,7 @@ pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<PgLsn> {
 }
 
 pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
-    Ok(archiving::open(place, CatalogSource::Store)?.drop_snapshot(name)?)
+    Ok(archiving::open(place, CatalogSource::FullListing)?.drop_snapshot(name)?)
 }
 
 /// Deletes an archive. Returns whether it existed.
@@ -159,7 +159,7 @@ pub(crate) fn destroy(place: &str) -> Result<bool> {
         )
         .into());
     }
-    Ok(redoubt_archive::destroy(
+    Ok(redoubt_archive::destroy_archive(
         redoubt_archive::Location::parse(place, Path::new(""))?,
         multi_machine::is_clone_snapshot,
     )?)
@@ -168,7 +168,7 @@ pub(crate) fn destroy(place: &str) -> Result<bool> {
 /// Releases the retention hold `id`, which may be on the archive or on one of its snapshots. A retention hold keeps the
 /// objects that a clone needs from expiring.
 pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
-    let archive = archiving::open(place, CatalogSource::Store)?;
+    let archive = archiving::open(place, CatalogSource::FullListing)?;
     let mut is_released = archive.release_hold(Time(id))?;
     for snapshot in archive.snapshot_names()?.iter().flat_map(|name| archive.open_snapshot(name)) {
         is_released |= snapshot.release_hold(Time(id))?;
@@ -179,7 +179,7 @@ pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
 /// Releases what an archive retains for a multi-machine clone: the clone's retention holds, which keep archive objects
 /// from expiring, or the snapshot that was created instead. Returns whether anything was released.
 pub(crate) fn release_clone(place: &str, name: &str) -> Result<bool> {
-    let archive = archiving::open(place, CatalogSource::Store)?;
+    let archive = archiving::open(place, CatalogSource::FullListing)?;
     let release = |archive: &Archive| -> Result<bool> {
         let mut is_released = false;
         for hold in
@@ -204,7 +204,7 @@ pub(crate) fn verify(place: &str) -> Result<VerificationReport> {
     let check = |archive: &Archive| {
         progress::with_progress("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
     };
-    let archive = archiving::open(place, CatalogSource::Store)?;
+    let archive = archiving::open(place, CatalogSource::FullListing)?;
     let (mut found, snapshots) = (check(&archive)?, archive.snapshot_names()?);
     found.damaged.extend(archive_visibility::stale_archive_problem(Path::new(place)));
     for name in &snapshots {
@@ -231,10 +231,11 @@ pub(crate) fn verify(place: &str) -> Result<VerificationReport> {
 
 pub(crate) fn list(place: &str) -> Result<BackupListing> {
     let archiver = Status::query_dir(Path::new(place)).ok().and_then(|status| status.writer?.archiver);
-    let archive = archiving::open(place, CatalogSource::Store)?;
+    let archive = archiving::open(place, CatalogSource::FullListing)?;
     let catalog = &archive.catalog;
     let moment = ArchivePoint::from;
-    let window = |window: RestoreWindow| RecoveryWindow { from: moment(window.from), to: moment(window.to) };
+    let window =
+        |window: RestoreWindow| RecoveryWindow { from: moment(window.earliest), to: moment(window.latest) };
     let base = |base: &ObjectName| BaseBackup {
         at: moment(base.end_point()),
         bytes: catalog.base_backup_bytes(base),

@@ -10,7 +10,7 @@ use crate::cluster::progress_wait::{self, POLL_INTERVAL};
 use crate::cluster::{AwakeGuard, ClusterOverview, Recipient, standby};
 use crate::datadir::process_discovery::{self, ProcessKind};
 use crate::datadir::settings;
-use crate::datadir::supervisor_socket::{self, MAINTENANCE_FILE, Request, SupervisorInfo};
+use crate::datadir::supervisor_socket::{self, MAINTENANCE_LOCK_FILE, Request, SupervisorInfo};
 use crate::datadir::topology::{DataDirectory, Topology};
 use crate::error::{Context, Error, ErrorClass, Result};
 use crate::progress;
@@ -53,7 +53,7 @@ pub(super) struct MaintenanceTarget {
 impl MaintenanceTarget {
     pub(super) fn open(dir: &Path, overrides: &[String]) -> Result<Self> {
         let directory = DataDirectory::read(dir)?;
-        if directory.member().is_some_and(|machine| machine.is_node) {
+        if directory.as_cluster_member().is_some_and(|machine| machine.is_node) {
             return Err(
                 "a storage node cannot write to the volume; specify the directory of an instance".into()
             );
@@ -178,7 +178,7 @@ pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Prom
 
 /// Stops a running cluster and runs `work`. The cluster restarts whatever the outcome.
 fn run_while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
-    let lock = File::create(directory.join(MAINTENANCE_FILE))?;
+    let lock = File::create(directory.join(MAINTENANCE_LOCK_FILE))?;
     lock.try_lock().map_err(|_| "another backtrack or upgrade is in progress")?;
     supervisor_socket::request::<()>(directory, &Request::Suspend)?;
     progress::mark_step("cluster-stopped");

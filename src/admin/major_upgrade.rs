@@ -82,7 +82,7 @@ pub(crate) fn run(
             if !is_archived {
                 return upgrade(volume, to);
             }
-            let archiver = archiving::resume(volume, dir)?;
+            let archiver = archiving::resume_for_stopped_cluster(volume, dir)?;
             let before = archiver.submit_and_wait(ArchiveRequest::Flush)?;
             tracing::info!("upgrading from LSN {}", PgLsn(before));
             let outcome = upgrade(volume, to);
@@ -102,7 +102,7 @@ fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
         tracing::warn!("the cluster's archive is gone, so no backtrack can undo the upgrade");
         return Ok(false);
     }
-    let archive = archiving::open(place, CatalogSource::Store);
+    let archive = archiving::open(place, CatalogSource::FullListing);
     let archive =
         archive.context("the archive is needed until the cluster has run with archive_mode = off")?;
     Ok(archive.abandonment_reason().is_none())
@@ -110,7 +110,7 @@ fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
 
 fn copy_catalogs_offline(cluster: &MaintenanceTarget) -> Result<CatalogCopy> {
     let dir = cluster.directory.path();
-    if cluster.running_supervisor.is_some() || cluster.directory.member().is_some() {
+    if cluster.running_supervisor.is_some() || cluster.directory.as_cluster_member().is_some() {
         return Err(Error::Unavailable(
             "no writer is running in this directory; run the check in the writer's directory".into(),
         ));
@@ -169,7 +169,7 @@ fn try_upgrade(
     } else if prepared.is_empty() {
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES);
-            let changed = thread.spawn_scoped(scope, change).map_err(Error::Threads)?.join();
+            let changed = thread.spawn_scoped(scope, change).map_err(Error::ThreadSpawn)?.join();
             changed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })?
     } else {

@@ -37,12 +37,12 @@ impl RegisteredMember {
         let (registry, placement) = (Registry::read(&store)?, Placement::read(&store)?);
         let nodes = registry.nodes.iter().map(|&NodeEntry { id, zone }| Self::Node {
             id,
-            name: registry.name_of(true, id),
+            name: registry.member_name(true, id),
             zone,
             state: node_state(id, &placement),
         });
         let instances =
-            registry.instance_ids().map(|id| Self::Instance { id, name: registry.name_of(false, id) });
+            registry.instance_ids().map(|id| Self::Instance { id, name: registry.member_name(false, id) });
         Ok(nodes.chain(instances).collect())
     }
 }
@@ -61,8 +61,9 @@ pub(crate) struct NodeManager {
 
 impl NodeManager {
     pub(crate) fn open(directory: &DataDirectory) -> Result<Self> {
-        let machine =
-            directory.member().ok_or("only a cluster made with redoubt cluster init can change its nodes")?;
+        let machine = directory
+            .as_cluster_member()
+            .ok_or("only a cluster made with redoubt cluster init can change its nodes")?;
         Ok(Self { store: machine.open_store()?, machine: machine.clone() })
     }
 

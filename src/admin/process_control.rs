@@ -120,7 +120,7 @@ pub(super) fn load_settings(dir: &Path, status: &Status) -> Result<Option<Settin
 }
 
 fn find_processes(dir: &Path) -> Result<Vec<Process>> {
-    if directory::examine(dir, Mode::detect(dir).unwrap_or_default())? == DirectoryState::Empty {
+    if directory::detect_state(dir, Mode::detect(dir).unwrap_or_default())? == DirectoryState::Empty {
         return Err(Error::NoCluster(dir.into()));
     }
     let processes = process_discovery::list_processes(dir);

@@ -97,7 +97,7 @@ pub(crate) fn run(dir: &Path, on_event: &dyn Fn(Event<'_>) -> Result<()>) -> Res
     }
     let owner = fetch_supervisor_info(dir, None)?;
     // A supervisor of release 0.2.0 cannot check its binary. On another machine the binary may have a different path.
-    let is_machine = directory.member().is_some();
+    let is_machine = directory.as_cluster_member().is_some();
     check_binary_compatible(
         &if is_machine { program::binary_path()? } else { owner.binary },
         &owner.formats,
@@ -310,7 +310,7 @@ impl RollingUpgrade<'_> {
     fn upgrade_instance(&self, old: &Member) -> Result<()> {
         let mut refused_at = None;
         let role = loop {
-            let members = self.wait_for_role(old, None)?;
+            let members = self.wait_until_started(old, None)?;
             let Some(current) = members.iter().find(|member| member.run == old.run) else { return Ok(()) };
             let asked = match current.role == Role::Writer
                 && members.iter().any(|member| member.role == Role::Reader)
@@ -332,7 +332,7 @@ impl RollingUpgrade<'_> {
             }
         };
         let is_next = |new: &Member| if role == Role::Writer { new.role == role } else { new.id == old.id };
-        let next = self.wait_for_role(old, Some(old.run))?.into_iter().find(is_next);
+        let next = self.wait_until_started(old, Some(old.run))?.into_iter().find(is_next);
         (self.on_event)(Event::SessionsMoved(
             &old.name(),
             next.and_then(|next| manifests::wait_for_report(self.dir, &next)),
@@ -342,7 +342,7 @@ impl RollingUpgrade<'_> {
     /// Waits until instance `old` has finished starting, and returns all members. Any status from the process whose run
     /// ID is `not` is ignored, because that process is being replaced. If the cluster has paused, all instances count
     /// as upgraded.
-    fn wait_for_role(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
+    fn wait_until_started(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
         let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
         let is_settled =
             |members: &Vec<Member>| members.is_empty() && not.is_none() || members.iter().any(is_back);

@@ -80,7 +80,7 @@ struct RunningArchiver {
     directory: PathBuf,
     restore_tests: Arc<RestoreTester>,
     /// The instances that cannot see the archive, each with the reason and the time of its last report.
-    visibility_reports: parking_lot::Mutex<BTreeMap<String, (String, Instant)>>,
+    visibility_problem_reports: parking_lot::Mutex<BTreeMap<String, (String, Instant)>>,
 }
 
 impl RunningArchiver {
@@ -96,7 +96,7 @@ impl RunningArchiver {
                 }
             })),
             ArchiverSocketRequest::SnapshotTaken { name, lsn } => {
-                log_snapshot(&name, Lsn::new(lsn));
+                log_snapshot_created(&name, Lsn::new(lsn));
                 call.respond(Ok(()));
             }
             ArchiverSocketRequest::NewestObject => {
@@ -105,9 +105,9 @@ impl RunningArchiver {
             ArchiverSocketRequest::View { instance, problem } => {
                 match problem {
                     Some(problem) => {
-                        self.visibility_reports.lock().insert(instance, (problem, Instant::now()))
+                        self.visibility_problem_reports.lock().insert(instance, (problem, Instant::now()))
                     }
-                    None => self.visibility_reports.lock().remove(&instance),
+                    None => self.visibility_problem_reports.lock().remove(&instance),
                 };
                 call.respond(Ok(()));
             }
@@ -115,13 +115,13 @@ impl RunningArchiver {
     }
 
     fn visibility_problems(&self) -> Vec<String> {
-        let mut unshared = self.visibility_reports.lock();
+        let mut unshared = self.visibility_problem_reports.lock();
         unshared.retain(|_, (_, said)| said.elapsed() < VISIBILITY_REPORT_TTL);
         unshared.iter().map(|(instance, (problem, _))| format!("on {instance}, {problem}")).collect()
     }
 }
 
-fn log_snapshot(name: &str, lsn: Lsn) {
+fn log_snapshot_created(name: &str, lsn: Lsn) {
     tracing::info!(target: "event::backup", lsn = %PgLsn(lsn), "created snapshot {name:?}");
 }
 
@@ -181,7 +181,7 @@ fn new_log_pin(volume: &Volume, settings: &Settings) -> Result<LogPin> {
     // The pinned amount is measured in the archiver's buffers, which never fill completely.
     let limit_bytes =
         (bytes(Parameter::ArchiveBuffers) / 8 * 7).min(bytes(Parameter::LogSize) / PINNED_LOG_DIVISOR);
-    LogPin::start(volume, limit_bytes, bytes(Parameter::LogSize)).map_err(Error::Threads)
+    LogPin::start(volume, limit_bytes, bytes(Parameter::LogSize)).map_err(Error::ThreadSpawn)
 }
 
 /// Starts archiving if the settings enable it. The writer calls this once its volume contains a database.
@@ -212,7 +212,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
         archiver: archiver.clone(),
         volume: volume.clone(),
         directory: directory.into(),
-        visibility_reports: parking_lot::Mutex::default(),
+        visibility_problem_reports: parking_lot::Mutex::default(),
     });
     let asked = Arc::downgrade(&running);
     let answer = move |question, call: RequestConnection| match asked.upgrade() {
@@ -228,7 +228,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
 }
 
 /// Resumes archiving for a stopped cluster, at its last archive location. This archiver deletes no expired objects.
-pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
+pub(crate) fn resume_for_stopped_cluster(volume: &Volume, directory: &Path) -> Result<Archiver> {
     let noted = location::last_archive_folder(directory).ok_or("the cluster has no archive")?;
     let location = &*Location::parse(&noted, Path::new(""))?.parent().to_string();
     let most = &*i32::MAX.to_string();
@@ -299,7 +299,7 @@ pub(crate) fn update_metrics() {
         ("redoubt_archive_bytes", status.archive_bytes as f64),
         ("redoubt_archive_proven_lsn", proven.lsn.get() as f64),
         ("redoubt_archive_proven_timestamp_seconds", proven.time.0 as f64 / 1e6),
-        ("redoubt_archive_drill_interval_seconds", (running.restore_tests.interval)().as_secs_f64()),
+        ("redoubt_archive_drill_interval_seconds", (running.restore_tests.interval_setting)().as_secs_f64()),
         ("redoubt_archive_drill_failed", drills.error.is_some().into()),
         ("redoubt_archive_unshared_instances", running.visibility_problems().len() as f64),
     ] {
@@ -335,7 +335,7 @@ fn spawn_archiver(
         volume: volume.clone(),
         cluster_identity,
     };
-    Archiver::start(volume, pin, location, buffer_bytes, server).map_err(Error::Threads)
+    Archiver::start(volume, pin, location, buffer_bytes, server).map_err(Error::ThreadSpawn)
 }
 
 fn running_archiver() -> Option<Arc<RunningArchiver>> {
@@ -425,12 +425,12 @@ impl ArchiveControl for SessionArchiver {
     fn create_snapshot(&self, name: &str, lsn: Lsn) -> PgResult<()> {
         let failed = |error: &dyn std::error::Error| PgError::new(code::IO_ERROR, error.to_string());
         let archive =
-            open(&self.1.to_string_lossy(), CatalogSource::Store).map_err(|error| failed(&error))?;
+            open(&self.1.to_string_lossy(), CatalogSource::FullListing).map_err(|error| failed(&error))?;
         archive.create_snapshot(name, lsn).map_err(|error| match error {
             ArchiveError::Unsatisfiable(reason) => PgError::new(code::INVALID_PARAMETER_VALUE, reason),
             other => failed(&other),
         })?;
-        log_snapshot(name, lsn);
+        log_snapshot_created(name, lsn);
         Ok(())
     }
 

@@ -44,7 +44,7 @@ pub(crate) fn run(
     offline::with_volume(data, None, settings, |volume| {
         directory::upgrade_version_file(dir)?;
         volume.attach_origin(&cloning::origin_opener(dir))?;
-        let archiver = archiving::resume(volume, dir)?;
+        let archiver = archiving::resume_for_stopped_cluster(volume, dir)?;
         let report = write_old_images(place, target, data, volume, &archiver);
         let _absent = std::fs::remove_dir_all(dir.join(SCRATCH_DIR));
         archiver.stop_after_command(stop);
@@ -98,7 +98,7 @@ fn read_old_images(
     };
     let (plan, end) = (archive.plan(&target)?, end.unwrap_or(archive.catalog.end_lsn()));
     let backtrack = progress::with_progress("reading", |progress| {
-        Backtrack::read(&archive, &plan, restore::commit_time, end, scratch, &check_room, progress)
+        Backtrack::prepare(&archive, &plan, restore::commit_time, end, scratch, &check_room, progress)
     })?;
     restore::check_openable(
         &backtrack.target_image.manifest(),
@@ -143,7 +143,7 @@ fn write_old_images(
         .context(format!("backtracked from LSN {}", PgLsn(origin)))?;
     Ok(BacktrackReport {
         page_count,
-        reached_point: cloning::recovery_point(&backtrack.target_image),
+        reached_point: cloning::recovery_point_of(&backtrack.target_image),
         undo_lsn: origin,
     })
 }

@@ -134,15 +134,23 @@ pub(crate) fn run(
     reading: FetchMode,
 ) -> Result<RecoveryPoint> {
     let source = CatalogSource::SavedListing;
-    restore::create_directory(from, source, target, directory, mode, joining, |archive, plan, dir| {
-        copies::configure(dir, copies)?;
-        let origin = create_origin(archive, plan, reading, dir, disk_space::new_volume_bytes(dir, 0)?)?;
-        if !shared_config::has_declared_config(dir.path())? {
-            // The clone's first base backup would use up the space that cloning has saved.
-            config::alter_system(dir.path(), &SystemChange::Set("archive_mode", "off"))?;
-        }
-        finish_clone(archive, target, &origin, dir, CloneState::Attached, SourceState::MayHaveAdvanced)
-    })
+    restore::create_restored_directory(
+        from,
+        source,
+        target,
+        directory,
+        mode,
+        joining,
+        |archive, plan, dir| {
+            copies::record_copy_count(dir, copies)?;
+            let origin = create_origin(archive, plan, reading, dir, disk_space::new_volume_bytes(dir, 0)?)?;
+            if !shared_config::has_declared_config(dir.path())? {
+                // The clone's first base backup would use up the space that cloning has saved.
+                config::alter_system(dir.path(), &SystemChange::Set("archive_mode", "off"))?;
+            }
+            finish_clone(archive, target, &origin, dir, CloneState::Attached, SourceState::MayHaveAdvanced)
+        },
+    )
 }
 
 /// Like [`restore::restore_into`], but leaves it to the cluster's writers to copy the pages.
@@ -183,7 +191,7 @@ fn finish_clone(
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let home = std::path::absolute(dir.path().parent().unwrap_or(dir.path()))?;
     origin.confirm_hold(archive, &format!("{}:{}", host.trim(), home.display()))?;
-    Ok(recovery_point(origin))
+    Ok(recovery_point_of(origin))
 }
 
 /// Returns the disk space needed in `dir` for a clone's copy of the archive objects. It is zero if they can be
@@ -194,7 +202,7 @@ fn origin_disk_bytes(archive: &Archive, plan: &RestorePlan, dir: &Path) -> u64 {
     if is_linked { 0 } else { archive.base_backup_bytes(plan) }
 }
 
-pub(crate) fn recovery_point(origin: &Origin) -> RecoveryPoint {
+pub(crate) fn recovery_point_of(origin: &Origin) -> RecoveryPoint {
     RecoveryPoint::new(origin.lsn(), origin.last_commit_time())
 }
 
@@ -265,7 +273,7 @@ pub(crate) fn start_origin_maintenance(volume: &Volume, pool: &BufferPool, dir: 
                 Ok(CloneState::Detached) => return store.release_hold(),
                 Ok(CloneState::Attached) if volume.origin_lsn().is_some() && Instant::now() >= check_at => {
                     fetch_remaining_objects(&origin)
-                        .and_then(|()| Ok(Origin::check_published(&origin)?))
+                        .and_then(|()| Ok(Origin::check_published_objects(&origin)?))
                         .map(|()| check_at = Instant::now() + PARENT_ARCHIVE_CHECK_INTERVAL)
                         .inspect_err(
                             |error| tracing::warn!(%error, "the clone still needs its parent's archive"),
@@ -288,7 +296,7 @@ pub(crate) fn start_origin_maintenance(volume: &Volume, pool: &BufferPool, dir: 
             }
         }
     };
-    thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop).map_err(Error::Threads)
+    thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop).map_err(Error::ThreadSpawn)
 }
 
 /// Returns the last error in fetching, checking or detaching from a clone's origin, for the writer's status.

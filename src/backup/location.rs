@@ -115,7 +115,7 @@ pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Opti
             let _left_to_the_next_writer =
                 update_for_volume(&volume, |noted| noted.former.retain(|former| *former != folder));
         };
-        thread::Builder::new().name("redoubt-archive".into()).spawn(tell).map_err(Error::Threads)?;
+        thread::Builder::new().name("redoubt-archive".into()).spawn(tell).map_err(Error::ThreadSpawn)?;
     }
     Ok(())
 }

@@ -81,7 +81,7 @@ pub(crate) fn check_disk_space(data: &DataDirectory, packed_bytes: u64, is_archi
     let dir = data.path();
     let folder = location::last_archive_folder(dir).filter(|_| is_archived);
     let archive = folder.map(|folder| Location::parse(&folder, dir)).transpose()?;
-    let mut needs = vec![(dir, disk_space::page_write_bytes(data, packed_bytes)?)];
+    let mut needs = vec![(dir, disk_space::disk_bytes_for_page_writes(data, packed_bytes)?)];
     // The archive stores the pages twice: in its log and in its head.
     needs.extend(archive.as_ref().and_then(Location::directory).map(|folder| (folder, 2 * packed_bytes)));
     disk_space::check_free_space(&needs)
@@ -92,7 +92,7 @@ pub(crate) fn check_disk_space(data: &DataDirectory, packed_bytes: u64, is_archi
 pub(crate) fn archive_clean_stop(dir: &Path, settings: &Settings) -> Result<()> {
     with_volume(&DataDirectory::for_start(dir, Mode::Processes)?, None, settings, |volume| {
         volume.attach_origin(&cloning::origin_opener(dir))?;
-        let is_done = archiving::resume(volume, dir)?.stop(StopReason::ClusterShutdown);
+        let is_done = archiving::resume_for_stopped_cluster(volume, dir)?.stop(StopReason::ClusterShutdown);
         if is_done { Ok(()) } else { Err("its store did not answer in time".into()) }
     })
 }

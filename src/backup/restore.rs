@@ -90,7 +90,7 @@ pub(crate) fn is_archive_of_joined_cluster(from: &str, joining: &JoinOptions) ->
 
 /// Creates a new data directory atomically, with contents written by `make`. With `joining`, the directory becomes an
 /// instance of a multi-machine cluster, whose volume is reserved for it.
-pub(crate) fn create_directory<T>(
+pub(crate) fn create_restored_directory<T>(
     from: &str,
     source: CatalogSource,
     target: &RecoveryTarget,
@@ -220,7 +220,7 @@ pub(crate) fn create_atomically<T>(
 
 /// Opens the metadata store of the cluster that a join token is for, so that it can be read before joining.
 fn open_metadata(joining: &JoinOptions) -> Result<Box<dyn redoubt_client::MetadataStore>> {
-    Ok(Box::new(JoinToken::resolve(joining.join.as_deref().unwrap_or(""))?.open_store()?))
+    Ok(Box::new(JoinToken::resolve(joining.join_token.as_deref().unwrap_or(""))?.open_store()?))
 }
 
 fn initialize_directory(dir: &Path, mode: Mode, joining: Option<&JoinOptions>) -> Result<DataDirectory> {

@@ -59,7 +59,7 @@ pub(super) struct RestoreTester {
     archiver: Archiver,
     directory: PathBuf,
     /// Returns the current setting for the interval between tests. Zero disables scheduled tests.
-    pub(super) interval: Box<dyn Fn() -> Duration + Send + Sync>,
+    pub(super) interval_setting: Box<dyn Fn() -> Duration + Send + Sync>,
     results: Mutex<RestoreTestResults>,
     /// Held while a test is running.
     run_lock: Mutex<()>,
@@ -76,13 +76,13 @@ impl RestoreTester {
             volume: volume.clone(),
             archiver: archiver.clone(),
             directory: directory.into(),
-            interval: Box::new(interval),
+            interval_setting: Box::new(interval),
             results: Mutex::default(),
             run_lock: Mutex::default(),
         });
         let scheduled = Arc::clone(&drills);
         let thread = thread::Builder::new().name("redoubt-drill".into());
-        thread.spawn(move || scheduled.run_schedule()).map_err(Error::Threads)?;
+        thread.spawn(move || scheduled.run_schedule()).map_err(Error::ThreadSpawn)?;
         Ok(drills)
     }
 
@@ -164,7 +164,7 @@ impl RestoreTester {
     }
 
     fn is_due(&self, started: Instant) -> bool {
-        let interval = (self.interval)();
+        let interval = (self.interval_setting)();
         if interval.is_zero() || started.elapsed() < interval.min(STARTUP_DELAY) || self.run_lock.is_locked()
         {
             return false;

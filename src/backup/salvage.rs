@@ -75,7 +75,7 @@ pub(crate) fn run(
         &control,
     )?;
     restore::create_atomically(directory, mode, None, |dir| {
-        copies::configure(dir, copies)?;
+        copies::record_copy_count(dir, copies)?;
         let read =
             |name: &str| Some((name.to_owned(), fs::read_to_string(sources.first()?.join(name)).ok()?));
         restore::write_config_files(dir, &ARCHIVED_CONFIG_FILES.into_iter().filter_map(read).collect())?;
@@ -86,7 +86,7 @@ pub(crate) fn run(
 /// Opens the shards of all storage nodes in a directory. Unreadable ones are skipped.
 fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<SalvagedShard<NodeStorage>>> {
     let mode = Mode::detect(source).ok_or_else(|| Error::NoCluster(source.into()))?;
-    directory::examine(source, mode)?;
+    directory::detect_state(source, mode)?;
     if source.join(ORIGIN_DIR).exists() {
         return Err(format!("\"{}\" is a clone whose nodes lack its origin's pages", source.display()).into());
     }

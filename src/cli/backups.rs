@@ -102,7 +102,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             output::print_json_or_text(json, &list, &listing_table(&list))
         }
         Arguments::Claim(ArchiveArguments { place, json }) => {
-            let lsn = backups::claim_archive(&place)?.to_string();
+            let lsn = backups::reclaim_archive_folder(&place)?.to_string();
             output::print_json_or_text(
                 json,
                 &json!({ "lsn": lsn }),

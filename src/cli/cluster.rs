@@ -94,8 +94,8 @@ pub(crate) struct JoinArguments {
 }
 
 impl From<JoinArguments> for JoinOptions {
-    fn from(JoinArguments { join, advertise }: JoinArguments) -> Self {
-        Self { join, advertise }
+    fn from(JoinArguments { join: join_token, advertise }: JoinArguments) -> Self {
+        Self { join_token, advertise }
     }
 }
 
@@ -127,7 +127,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             output::print_line(format!("instance {instance} is removed"))
         }
         Arguments::Rebuild { metadata, place } => {
-            metadata::rebuild(&place.directory, metadata.as_deref())?;
+            metadata::rebuild_store(&place.directory, metadata.as_deref())?;
             output::print_line(
                 "the store has this member's records; the writer rebuilds the volume's layout from the nodes",
             )
@@ -137,5 +137,5 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
 
 fn read_member_description(place: &DirectoryArgument) -> Result<Machine> {
     let directory = DataDirectory::read(&place.directory)?;
-    Ok(directory.member().ok_or("this needs a cluster made with redoubt cluster init")?.clone())
+    Ok(directory.as_cluster_member().ok_or("this needs a cluster made with redoubt cluster init")?.clone())
 }

@@ -38,7 +38,7 @@ const START_OPTION_HINTS: &[(&[&str], &str)] = &[
     (&["-k"], "try '-c unix_socket_directories=DIR'"),
 ];
 
-const SYNONYMS: &[(&[&str], &str)] =
+const COMMAND_SYNONYMS: &[(&[&str], &str)] =
     &[(&["delete", "remove", "rm"], "drop"), (&["ls", "show"], "list"), (&["add", "new", "take"], "create")];
 
 /// Replaces clap's suggestion in `error` if there is a better one.
@@ -94,7 +94,7 @@ fn suggest_command(root: &Command, typed: &[&str], wrong: &str) -> Option<String
     if let Some(hint) = look_up(COMMAND_HINTS, wrong) {
         return Some(hint.into());
     }
-    let meant = look_up(SYNONYMS, wrong).unwrap_or(wrong);
+    let meant = look_up(COMMAND_SYNONYMS, wrong).unwrap_or(wrong);
     let ranked = subcommand_paths(root).into_iter().filter_map(|path| {
         let name = *path.last()?;
         let distance = strsim::osa_distance(name, meant);

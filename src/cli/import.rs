@@ -67,7 +67,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         parse_without_password(&arguments.target, connection::TARGET_PASSWORD_ENV_VAR).context("target")?;
     let (source, target) = connection::apply_defaults(source, target)?;
     let options = Options {
-        subscription: with_overrides(&source, arguments.subscription_connection)
+        subscription_connection: with_overrides(&source, arguments.subscription_connection)
             .context("--subscription-connection")?,
         reverse_connection: with_overrides(&target, arguments.way_back_connection)
             .context("--way-back-connection")?,
@@ -78,7 +78,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         target,
         jobs: arguments.jobs.into(),
         exclude: arguments.exclude,
-        assume: arguments.assume,
+        assumed_objects: arguments.assume,
         pg_dump: arguments.pg_dump,
     };
     if arguments.check {

@@ -10,7 +10,7 @@ pub(super) struct LogFileLayer;
 
 impl<S: Subscriber> Layer<S> for LogFileLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        redoubt_session::log_server_event(*event.metadata().level(), || {
+        redoubt_session::copy_server_event_to_files(*event.metadata().level(), || {
             let mut text = String::new();
             // If a field cannot be formatted, the text written so far is used.
             let _printed = EscapingFieldFormatter.format_fields(Writer::new(&mut text), event);

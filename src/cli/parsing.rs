@@ -32,21 +32,22 @@ pub(super) fn parse_command_line() -> ArgMatches {
 
 /// The directory or archive that `-D` or PGDATA gives to a command.
 pub(super) struct CommandTarget<'a> {
-    command: Vec<&'a str>,
+    command_words: Vec<&'a str>,
     path: &'a Path,
     is_from_environment: bool,
 }
 
 impl<'a> CommandTarget<'a> {
     pub(super) fn from_matches(matches: &'a ArgMatches) -> Option<Self> {
-        let (command, levels): (Vec<_>, Vec<_>) =
+        let (command_words, levels): (Vec<_>, Vec<_>) =
             std::iter::successors(matches.subcommand(), |(_, level)| level.subcommand()).unzip();
-        let ids: &[&str] = if command == ["ctl", "clone"] { &["from"] } else { &["directory", "place"] };
+        let ids: &[&str] =
+            if command_words == ["ctl", "clone"] { &["from"] } else { &["directory", "place"] };
         // A startup dry run runs alongside its server, and reports to that server.
         let level = *levels.last().filter(|level| !level.try_contains_id("rehearse").unwrap_or(false))?;
         let (id, path) = ids.iter().find_map(|id| Some((id, level.try_get_raw(id).ok()??.next()?)))?;
         let is_from_environment = level.value_source(id) == Some(ValueSource::EnvVariable);
-        Some(Self { command, path: Path::new(path), is_from_environment })
+        Some(Self { command_words, path: Path::new(path), is_from_environment })
     }
 
     /// Rejects PostgreSQL data directories. If run by root, switches to the directory's owner, unless the command runs
@@ -59,20 +60,20 @@ impl<'a> CommandTarget<'a> {
             )
             .into());
         }
-        match self.command[..] {
+        match self.command_words[..] {
             ["ctl", "clone"] => Ok(()),
             [
                 "ctl" | "stop" | "status" | "reload" | "backup" | "backtrack" | "upgrade-postgres"
                 | "cluster",
                 ..,
-            ] => user::become_owner_of(self.path),
+            ] => user::switch_to_dir_owner(self.path),
             _ => Ok(()),
         }
     }
 
     fn is_ctl_path_missing(&self) -> bool {
         let is_url = self.path.to_string_lossy().contains("://");
-        self.command[0] == "ctl" && !is_url && matches!(self.path.try_exists(), Ok(false))
+        self.command_words[0] == "ctl" && !is_url && matches!(self.path.try_exists(), Ok(false))
     }
 
     /// Returns the message to print for a failed command. If the error is a missing socket, this examines the directory
@@ -83,7 +84,7 @@ impl<'a> CommandTarget<'a> {
             (Error::NotRunning { .. }, Ok(topology)) if !process_discovery::is_running(self.path) => {
                 format!("{}; {}", Error::no_server_running(self.path), start_advice(self.path, &topology))
             }
-            (Error::NotRunning { .. }, Ok(topology)) => match (&self.command[..], topology) {
+            (Error::NotRunning { .. }, Ok(topology)) => match (&self.command_words[..], topology) {
                 (["ctl", "check"], _) => error.to_string(),
                 (_, Topology::Standby(..)) => {
                     "this is a standby; run that on its primary, or see redoubt ctl promote".into()
@@ -99,7 +100,7 @@ impl<'a> CommandTarget<'a> {
                     self.path.display()
                 )
             }
-            _ if self.command == ["start"]
+            _ if self.command_words == ["start"]
                 && error.to_string().contains("Address already in use")
                 && process_discovery::is_running(self.path) =>
             {

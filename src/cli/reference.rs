@@ -203,7 +203,7 @@ fn setting_row(setting: &Definition) -> [String; 5] {
         ParameterKind::Bool => code_list(["on", "off"]),
         ParameterKind::Int(min, max, unit) => range(min as f64, max as f64, unit),
         ParameterKind::Real(min, max, unit) => range(min, max, unit),
-        ParameterKind::Enum(words) | ParameterKind::Only(_, words) => code_list(words),
+        ParameterKind::Enum(words) | ParameterKind::RestrictedTo(_, words) => code_list(words),
         ParameterKind::Text => "text".into(),
     };
     let changes_at = match setting.context {

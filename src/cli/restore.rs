@@ -146,10 +146,10 @@ impl From<TargetArguments> for RecoveryTarget {
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     let Arguments { from, directory, target, processes, copies, standby, on_demand, if_missing, joining } =
         arguments;
-    let joining = Some(JoinOptions::from(joining)).filter(|joining| joining.join.is_some());
+    let joining = Some(JoinOptions::from(joining)).filter(|joining| joining.join_token.is_some());
     // A user who wants a local copy of a cluster may still have that cluster's join token in the environment.
     let is_left_over = |joining: &JoinOptions| {
-        joining.join == std::env::var("REDOUBT_JOIN").ok()
+        joining.join_token == std::env::var("REDOUBT_JOIN").ok()
             && (processes || restore::is_archive_of_joined_cluster(&from, joining))
     };
     let joining = match joining {
@@ -177,15 +177,15 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         return output::print(VOLUME_EXISTS_MESSAGE);
     };
     let make = if standby { standby::create } else { restore::restore_into };
-    let at = restore::create_directory(
+    let at = restore::create_restored_directory(
         &from,
-        if on_demand { CatalogSource::SavedListing } else { CatalogSource::Store },
+        if on_demand { CatalogSource::SavedListing } else { CatalogSource::FullListing },
         &target,
         &directory,
         super::mode_from_flag(processes),
         joining.as_ref(),
         |archive, plan, dir| {
-            copies::configure(dir, copies)?;
+            copies::record_copy_count(dir, copies)?;
             match on_demand {
                 true => cloning::restore_on_demand(archive, plan, &target, dir),
                 false => reservation::check_no_clone_started(dir).and_then(|()| make(archive, plan, dir)),
@@ -253,13 +253,13 @@ pub(super) fn run_clone_command(arguments: CloneArguments) -> Result<()> {
         processes,
         on_demand,
         verify,
-        join,
+        join: join_token,
         copies,
         advertise,
         if_missing,
         json,
     } = arguments;
-    let joining = join.is_some().then_some(JoinOptions { join, advertise });
+    let joining = join_token.is_some().then_some(JoinOptions { join_token, advertise });
     let Some(target) = resolve_target_and_flush(&from, target, &directory, joining.as_ref(), if_missing)?
     else {
         return output::print_json_or_text(json, &json!({}), VOLUME_EXISTS_MESSAGE);

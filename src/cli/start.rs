@@ -158,7 +158,7 @@ pub(super) fn run(arguments: StartArguments) -> Result<()> {
     if !arguments.rehearse.is_empty() {
         return match arguments.node {
             Some(_) => dry_run::check_node(&start.directory, &start.settings),
-            None => dry_run::check(&start, &arguments.rehearse),
+            None => dry_run::run_checks(&start, &arguments.rehearse),
         };
     }
     if let Some(name) = &arguments.print {
@@ -189,7 +189,7 @@ pub(super) fn run_node(arguments: NodeArguments) -> Result<()> {
 
 pub(super) fn run_writer(WriterArguments { start, exclusive, owned }: WriterArguments) -> Result<()> {
     if !start.rehearse.is_empty() {
-        return dry_run::check(&start.to_server_options(), &start.rehearse);
+        return dry_run::run_checks(&start.to_server_options(), &start.rehearse);
     }
     launch::writer::run(&start.to_server_options(), exclusive, owned)
 }

@@ -47,7 +47,7 @@ impl Arguments {
         let Some(seconds) = self.timeout else { return Diagnosis::diagnose(&dir) };
         let (sender, receiver) = mpsc::channel();
         let work = move || drop(sender.send(Diagnosis::diagnose(&dir)));
-        std::thread::Builder::new().spawn(work).map_err(Error::Threads)?;
+        std::thread::Builder::new().spawn(work).map_err(Error::ThreadSpawn)?;
         receiver
             .recv_timeout(Duration::from_secs(seconds))
             .map_err(|_| Error::Unavailable(format!("the status is not complete after {seconds} s")))?

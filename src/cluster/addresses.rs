@@ -48,8 +48,8 @@ impl RoutingTarget {
 pub(super) struct WaitingClient {
     /// The client's socket, followed by its serialised session if it comes from a writer that stepped down.
     pub(super) files: Vec<OwnedFd>,
-    pub(super) since_ms: u64,
-    pub(super) instance: Option<u16>,
+    pub(super) waiting_since_ms: u64,
+    pub(super) assigned_instance: Option<u16>,
 }
 
 pub(super) struct ClientEndpoint {
@@ -183,8 +183,8 @@ impl ClientEndpoint {
             {
                 self.waiting.push_back(WaitingClient {
                     files: vec![socket],
-                    since_ms: now_ms,
-                    instance: None,
+                    waiting_since_ms: now_ms,
+                    assigned_instance: None,
                 });
             }
         }
@@ -193,18 +193,22 @@ impl ClientEndpoint {
     /// Assigns instances to waiting clients round-robin. A client whose instance is no longer eligible is reassigned.
     pub(super) fn assign_instances(&mut self, serving: &[&Member]) {
         let fitting = self.target.eligible_instances(serving);
-        for client in
-            self.waiting.iter_mut().filter(|client| client.instance.is_none_or(|id| !fitting.contains(&id)))
+        for client in self
+            .waiting
+            .iter_mut()
+            .filter(|client| client.assigned_instance.is_none_or(|id| !fitting.contains(&id)))
         {
             self.round_robin_counter += 1;
-            client.instance = self.round_robin_counter.checked_rem(fitting.len()).map(|turn| fitting[turn]);
+            client.assigned_instance =
+                self.round_robin_counter.checked_rem(fitting.len()).map(|turn| fitting[turn]);
         }
     }
 
     /// Rejects the clients that arrived before `came_ms` and still have no instance.
-    pub(super) fn reject_older_than(&mut self, came_ms: u64) {
-        while let Some(client) =
-            self.waiting.pop_front_if(|client| client.since_ms < came_ms && client.instance.is_none())
+    pub(super) fn reject_arrived_before(&mut self, came_ms: u64) {
+        while let Some(client) = self
+            .waiting
+            .pop_front_if(|client| client.waiting_since_ms < came_ms && client.assigned_instance.is_none())
         {
             self.reject(&client.files[0]);
         }

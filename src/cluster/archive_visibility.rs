@@ -57,7 +57,7 @@ pub(super) fn start_watcher(dir: &Path, instance: String) -> Result<()> {
             let _told_again = send_archiver_request::<()>(&dir, &view);
         }
     };
-    thread::Builder::new().name("redoubt-archive".into()).spawn(watch).map(drop).map_err(Error::Threads)
+    thread::Builder::new().name("redoubt-archive".into()).spawn(watch).map(drop).map_err(Error::ThreadSpawn)
 }
 
 /// Sends a request to the archiver without resuming a paused cluster.

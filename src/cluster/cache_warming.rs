@@ -30,13 +30,13 @@ const CHANGED_PAGES_TIMEOUT: Duration = Duration::from_secs(120);
 /// A reader's pending cache-warming requests, and the threads that wait for the writer's responses.
 #[derive(Default)]
 pub(super) struct CacheWarmer {
-    is_list_request_pending: AtomicBool,
+    is_page_list_request_pending: AtomicBool,
     page_list_waiters: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
     lineage_id: Mutex<Option<u64>>,
     /// The LSN of a pending request to the writer for the list of pages changed after that LSN. The request is sent
     /// once per process start.
-    pending_changes_request: Mutex<Option<u64>>,
-    changes_waiter: Mutex<Option<mpsc::Sender<ChangedPages>>>,
+    pending_changes_request_lsn: Mutex<Option<u64>>,
+    changed_pages_sender: Mutex<Option<mpsc::Sender<ChangedPages>>>,
 }
 
 impl CacheWarmer {
@@ -51,13 +51,13 @@ impl CacheWarmer {
         *self.lineage_id.lock() = lineage;
     }
 
-    pub(super) fn take_changes_request(&self) -> Option<u64> {
-        self.pending_changes_request.lock().take()
+    pub(super) fn take_changed_pages_request(&self) -> Option<u64> {
+        self.pending_changes_request_lsn.lock().take()
     }
 
     pub(super) fn on_changed_pages(&self, encoded: Option<&[u8]>) {
         if let Some((verifier, changes)) =
-            self.changes_waiter.lock().take().zip(encoded.and_then(decode_changes))
+            self.changed_pages_sender.lock().take().zip(encoded.and_then(decode_changes))
         {
             let _gave_up = verifier.send(changes);
         }
@@ -66,14 +66,14 @@ impl CacheWarmer {
     fn request_page_list(&self) -> mpsc::Receiver<(BufferPool, String)> {
         let (tell, told) = mpsc::channel();
         self.page_list_waiters.lock().push(tell);
-        self.is_list_request_pending.store(true, Ordering::Release);
+        self.is_page_list_request_pending.store(true, Ordering::Release);
         told
     }
 
     /// Returns whether this reader's next report to the writer should request the list of the writer's cached pages,
     /// and clears the request.
     pub(super) fn take_page_list_request(&self) -> bool {
-        self.is_list_request_pending.swap(false, Ordering::AcqRel)
+        self.is_page_list_request_pending.swap(false, Ordering::AcqRel)
     }
 
     pub(super) fn on_page_list(&self, pool: &BufferPool, list: &[u8]) {
@@ -101,8 +101,8 @@ impl WriterCacheInfo for InstanceState {
 
     fn changes_since(&self, after: Lsn) -> Option<ChangedPages> {
         let (tell, told) = mpsc::channel();
-        *self.cache_warmer.changes_waiter.lock() = Some(tell);
-        *self.cache_warmer.pending_changes_request.lock() = Some(after.get());
+        *self.cache_warmer.changed_pages_sender.lock() = Some(tell);
+        *self.cache_warmer.pending_changes_request_lsn.lock() = Some(after.get());
         told.recv_timeout(CHANGED_PAGES_TIMEOUT).ok()
     }
 

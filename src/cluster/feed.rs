@@ -49,9 +49,9 @@ pub(super) enum Event {
 
 pub(super) type EventChannel = (mpsc::Sender<Event>, mpsc::Receiver<Event>);
 
-struct DurableWaker(mpsc::Sender<Event>);
+struct DurableLsnWaker(mpsc::Sender<Event>);
 
-impl Wake for DurableWaker {
+impl Wake for DurableLsnWaker {
     fn wake(self: Arc<Self>) {
         let _ended = self.0.send(Event::LogBecameDurable);
     }
@@ -101,18 +101,18 @@ struct ReaderStream {
     pending_syncs: BTreeMap<Lsn, u64>,
     /// Whether the reader also followed the previous writer. If so, this writer has retained all the log and row
     /// versions that the reader may need.
-    is_inherited: bool,
+    followed_previous_writer: bool,
 }
 
 impl ReaderStream {
-    fn new(is_inherited: bool) -> Self {
+    fn new(followed_previous_writer: bool) -> Self {
         let (queue, unsent) = mpsc::channel();
         Self {
             queue,
             unsent_frames: Some(unsent),
             socket: None,
             pending_syncs: BTreeMap::new(),
-            is_inherited,
+            followed_previous_writer,
         }
     }
 }
@@ -128,7 +128,7 @@ struct LogStreamer {
     log: Arc<LogSource>,
     txns: TxnManager,
     events: mpsc::Sender<Event>,
-    roster: ReaderRegistry,
+    reader_registry: ReaderRegistry,
     streams: BTreeMap<u64, ReaderStream>,
     /// The channel on which to request that [`log_barriers`] log a barrier record.
     barrier_requests: mpsc::Sender<()>,
@@ -155,12 +155,12 @@ pub(super) fn start(
         xmin: txns.settled_watermark().get(),
     };
     let max_lag_bytes = (settings.int(Parameter::LogSize) as u64 * 1024 / 8).min(MAX_LAG_BYTES);
-    let mut roster = ReaderRegistry::new(
+    let mut reader_registry = ReaderRegistry::new(
         last_frame_floors,
         settings.int(Parameter::ReaderTimeout) as u64 * 1000,
         max_lag_bytes,
     );
-    readers.iter().for_each(|reader| roster.add_existing_reader(*reader, state.now_ms()));
+    readers.iter().for_each(|reader| reader_registry.add_existing_reader(*reader, state.now_ms()));
     let sender = WalSenderState { started_us: now_us(), ..WalSenderState::default() };
     state.update_status(|status| status.senders = readers.iter().map(|reader| (*reader, sender)).collect());
     let (barrier_requests, requests) = mpsc::channel();
@@ -176,7 +176,7 @@ pub(super) fn start(
         log: Arc::new(log),
         txns: txns.clone(),
         events: events.0,
-        roster,
+        reader_registry,
         streams: readers.iter().map(|reader| (*reader, ReaderStream::new(true))).collect(),
         last_frame_floors,
         last_sent_at: Instant::now(),
@@ -201,7 +201,7 @@ fn log_barriers(
 ) {
     while !state.wait(WaitCondition::Promoted, MAX_FRAME_INTERVAL) {}
     // Barriers are small, and must not be throttled behind bulk jobs.
-    let _unthrottled = redoubt_client::DeferredThrottle::begin();
+    let _unthrottled = redoubt_client::DeferThrottleGuard::begin();
     for () in requests {
         let mut mtr = loop {
             match txns.space().pool().begin_mtr(1, 32) {
@@ -220,7 +220,7 @@ fn log_barriers(
 impl LogStreamer {
     fn run(&mut self, events: &mpsc::Receiver<Event>) -> Result<()> {
         let (bell, volume) =
-            (Waker::from(Arc::new(DurableWaker(self.events.clone()))), self.log.volume.clone());
+            (Waker::from(Arc::new(DurableLsnWaker(self.events.clone()))), self.log.volume.clone());
         loop {
             let mut durable = Box::pin(volume.wait_durable_no_send(self.last_frame_floors.read_point.next()));
             let has_news = durable.as_mut().poll(&mut Context::from_waker(&bell)).is_ready();
@@ -277,7 +277,7 @@ impl LogStreamer {
                     snapshot_lsn: Lsn::new(snapshot),
                     xmin,
                 };
-                self.roster.on_report(reader, floors, self.state.now_ms());
+                self.reader_registry.on_report(reader, floors, self.state.now_ms());
                 let report = |sender: &mut WalSenderState| {
                     (sender.applied_lsn, sender.xmin, sender.replied_us) = (applied, xmin, now_us())
                 };
@@ -302,7 +302,7 @@ impl LogStreamer {
                     self.evict_reader(reader);
                 }
             }
-            Event::BarrierLogged => self.roster.on_barrier_logged(),
+            Event::BarrierLogged => self.reader_registry.on_barrier_logged(),
         }
         Ok(())
     }
@@ -320,22 +320,22 @@ impl LogStreamer {
     fn evict_reader(&mut self, reader: u64) {
         if self.streams.remove(&reader).is_some() {
             self.state.send_to_router(&Request::Evict { reader });
-            self.roster.remove(reader);
+            self.reader_registry.remove(reader);
             self.state.update_status(|status| status.senders.retain(|run, _| *run != reader));
         }
     }
 
     fn update_vacuum_floors(&mut self) {
-        while self.roster.take_barrier_request() {
+        while self.reader_registry.take_barrier_request() {
             let _stopping = self.barrier_requests.send(());
         }
-        let floors = self.roster.vacuum_horizons();
+        let floors = self.reader_registry.vacuum_horizons();
         self.txns.set_replica_horizon(floors.snapshot_lsn, Xid::new(floors.xmin));
     }
 
     fn on_connected(&mut self, reader: u64, socket: Arc<UnixStream>) {
-        if !self.roster.contains(reader) {
-            self.roster.add_new_reader(reader, self.state.now_ms());
+        if !self.reader_registry.contains(reader) {
+            self.reader_registry.add_new_reader(reader, self.state.now_ms());
             self.streams.insert(reader, ReaderStream::new(false));
         }
         // A second connection means that the first was lost, possibly along with some frames.
@@ -358,7 +358,7 @@ impl LogStreamer {
     fn on_hello(&mut self, reader: u64, applied: Option<Lsn>) -> Result<()> {
         self.send_frame()?;
         let Some(outlet) = self.streams.get_mut(&reader) else { return Ok(()) };
-        if applied.is_some() && !outlet.is_inherited {
+        if applied.is_some() && !outlet.followed_previous_writer {
             self.evict_reader(reader);
             return Ok(());
         }
@@ -417,17 +417,17 @@ impl LogStreamer {
         }
         if self.last_sent_at.elapsed() > MAX_FRAME_INTERVAL * 5 {
             // This process was stalled, so the readers had no frames to reply to.
-            self.roster.reset_timeouts(self.state.now_ms());
+            self.reader_registry.reset_timeouts(self.state.now_ms());
         }
         (self.last_frame_floors, self.last_sent_at) =
             (RetentionHorizons { read_point: vdl, snapshot_lsn: vdl, xmin: settled.get() }, Instant::now());
         self.state.update_status(|status| status.sent_lsn = vdl.get());
-        self.roster.on_streamed(self.last_frame_floors, records.len() as u64);
+        self.reader_registry.on_streamed(self.last_frame_floors, records.len() as u64);
         self.log.follower.release_up_to(vdl);
-        self.log.follower.pin_read_floor(self.roster.horizons().read_point);
-        let pressure = self.roster.pressure(self.state.now_ms());
+        self.log.follower.pin_read_floor(self.reader_registry.horizons().read_point);
+        let pressure = self.reader_registry.pressure(self.state.now_ms());
         self.log.follower.set_backpressure(pressure.map(Backpressure::MeasuredLag), 5 * MAX_FRAME_INTERVAL);
-        for reader in self.roster.readers_to_evict(self.state.now_ms()) {
+        for reader in self.reader_registry.readers_to_evict(self.state.now_ms()) {
             tracing::warn!(target: "event::restart", "disconnecting a reader that is unresponsive or too far behind");
             self.evict_reader(reader);
         }

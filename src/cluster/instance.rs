@@ -4,7 +4,7 @@
 
 use super::feed::{self, LogSource};
 use super::link::{Request, RouterLink, RouterMessage};
-use super::replay::{self, Replay};
+use super::replay::{self, StreamReplayer};
 use super::router_client::{self, RoleAssignment, WriterAssignment};
 use super::state::{InstanceState, RestartReason};
 use super::volume::LeasedDurability;
@@ -86,7 +86,7 @@ pub(crate) fn run(options: &Options, services: AdminCallbacks) -> Result<()> {
         settings: [&state.join_response.settings[..], &options.settings].concat(),
         ..ServerOptions::default()
     };
-    let found = directory::examine(&server_options.directory, Mode::Processes)?;
+    let found = directory::detect_state(&server_options.directory, Mode::Processes)?;
     let front = BoundServer::bind(
         &server_options,
         &found,
@@ -163,7 +163,7 @@ impl RunningInstance {
                 let pages = front.settings.int(Parameter::SharedBuffers) as usize;
                 let volume = self.nodes.open_read_only()?;
                 volume.attach_origin(&cloning::origin_opener(&self.server_options.directory))?;
-                let replay = Replay::open_reader_engine(&self.state, first, volume.clone(), pages)?;
+                let replay = StreamReplayer::open_reader_engine(&self.state, first, volume.clone(), pages)?;
                 let mut server = self.build_server(front, &replay.engine, replay.catalog.clone())?;
                 server.read_only_volume = Some(volume);
                 manifests::take_manifest(&self.server_options.directory, &self.state, Role::Reader);
@@ -183,7 +183,8 @@ impl RunningInstance {
         engine: &Arc<Engine>,
         catalog: Arc<Catalog>,
     ) -> Result<Server> {
-        let durability = Box::new(LeasedDurability { state: self.state.clone(), commits: OnceLock::new() });
+        let durability =
+            Box::new(LeasedDurability { state: self.state.clone(), group_commit: OnceLock::new() });
         let server = front.assemble(
             &self.server_options,
             &CacheContext {
@@ -242,7 +243,7 @@ impl RunningInstance {
     /// Replays the streams of successive writers until this instance is promoted.
     fn run_as_reader(
         &self,
-        replay: &Replay,
+        replay: &StreamReplayer,
         mut stream: Arc<UnixStream>,
         instance: &Arc<Instance>,
         assignments: &mpsc::Receiver<RoleAssignment>,

@@ -47,7 +47,7 @@ enum ManifestEntry {
 
 /// Stores the list of the sessions that this instance has handed to the router, for its successor to take.
 pub(super) fn publish_manifest(dir: &Path, state: &InstanceState, manifest: HandoverManifest) {
-    if let Err(error) = try_publish(dir, state, manifest) {
+    if let Err(error) = try_publish_manifest(dir, state, manifest) {
         tracing::warn!(%error, "could not pass session state to the next instance; sessions that use LISTEN or advisory locks will end");
     }
 }
@@ -55,7 +55,7 @@ pub(super) fn publish_manifest(dir: &Path, state: &InstanceState, manifest: Hand
 /// Takes the list of sessions that this instance's predecessor left in the metadata store, if any. Called just before
 /// the instance assumes a role.
 pub(super) fn take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) {
-    if let Err(error) = try_take(dir, state, role) {
+    if let Err(error) = try_take_manifest(dir, state, role) {
         tracing::warn!(%error, "sessions that use LISTEN or advisory locks will end");
     }
 }
@@ -75,7 +75,7 @@ pub(crate) fn wait_for_report(dir: &Path, next: &Member) -> Option<HandoverRepor
     None
 }
 
-fn try_publish(dir: &Path, state: &InstanceState, manifest: HandoverManifest) -> Result<()> {
+fn try_publish_manifest(dir: &Path, state: &InstanceState, manifest: HandoverManifest) -> Result<()> {
     let (store, own) = (metadata::open(dir)?, state.status().local_member);
     let (key, for_epoch) =
         (manifest_key(own.role, own.id), volume_epoch(&store, state)? + u64::from(own.role == Role::Writer));
@@ -83,7 +83,7 @@ fn try_publish(dir: &Path, state: &InstanceState, manifest: HandoverManifest) ->
     write(&store, &key, revision, &ManifestEntry::Left { for_epoch, manifest }).map(drop)
 }
 
-fn try_take(dir: &Path, state: &Arc<InstanceState>, role: Role) -> Result<()> {
+fn try_take_manifest(dir: &Path, state: &Arc<InstanceState>, role: Role) -> Result<()> {
     let (store, key, run) =
         (metadata::open(dir)?, manifest_key(role, state.join_response.id), state.join_response.run);
     let Some((revision, ManifestEntry::Left { for_epoch, manifest })) = read(&store, &key)? else {

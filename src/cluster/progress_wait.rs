@@ -27,7 +27,7 @@ pub(crate) type ProgressMark = (u64, u64);
 struct ProgressTracker(BTreeMap<u64, u64>);
 
 impl ProgressTracker {
-    fn observe(&mut self, (run, mark): ProgressMark) -> bool {
+    fn record_and_check_progress(&mut self, (run, mark): ProgressMark) -> bool {
         self.0.insert(run, mark).is_some_and(|before| before != mark) && self.0.len() <= MAX_PROCESS_STARTS
     }
 }
@@ -60,7 +60,7 @@ pub(crate) fn poll_while_progressing<T>(
         }
         if looked.elapsed() >= PROGRESS_CHECK_INTERVAL {
             looked = Instant::now();
-            if sign().is_some_and(|sign| signs.observe(sign)) {
+            if sign().is_some_and(|sign| signs.record_and_check_progress(sign)) {
                 worked = looked;
             } else if looked - worked >= limit {
                 return None;
@@ -110,7 +110,11 @@ mod tests {
     fn progress_needs_a_changed_mark_within_few_runs() {
         let check = |seen: &[ProgressMark], expect: bool| {
             let mut signs = ProgressTracker::default();
-            assert_eq!(seen.iter().fold(false, |_, sign| signs.observe(*sign)), expect, "{seen:?}");
+            assert_eq!(
+                seen.iter().fold(false, |_, sign| signs.record_and_check_progress(*sign)),
+                expect,
+                "{seen:?}"
+            );
         };
         check(&[(1, 5), (1, 6)], true);
         check(&[(1, 5), (1, 5)], false);

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 const BLOCKED_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Applies the writer's replication stream to a reader's engine.
-pub(super) struct Replay {
+pub(super) struct StreamReplayer {
     state: Arc<InstanceState>,
     volume: Arc<ReaderVolume>,
     pub(super) engine: Arc<Engine>,
@@ -37,7 +37,7 @@ pub(super) fn send_hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool 
     stream.write_all(&stream::encode(&hello, &[])).is_ok()
 }
 
-impl Replay {
+impl StreamReplayer {
     /// Opens a reader engine at the LSN given in the writer's first message.
     pub(super) fn open_reader_engine(
         state: &Arc<InstanceState>,
@@ -52,8 +52,11 @@ impl Replay {
         read_only.advance_group_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
         state.visible_lsn.store(vdl, Ordering::Release);
         let volume = Arc::new(ReaderVolume { state: state.clone(), read_only, read_floor: vdl.into() });
-        let engine =
-            Engine::open_reader(crate::instance::damage::watch_reads(volume.clone()), pages, &outcomes)?;
+        let engine = Engine::open_reader(
+            crate::instance::damage::with_damage_recording(volume.clone()),
+            pages,
+            &outcomes,
+        )?;
         engine.txns().set_min_borrowable_lsn(Lsn::new(vdl));
         Ok(Self { state: state.clone(), volume, engine, catalog: Catalog::new() })
     }
@@ -185,7 +188,7 @@ impl Replay {
             snapshot: horizon.lsn().get(),
             xmin: horizon.xmin().get(),
             wants_pages: self.state.cache_warmer.take_page_list_request(),
-            wants_changes: self.state.cache_warmer.take_changes_request(),
+            wants_changes: self.state.cache_warmer.take_changed_pages_request(),
         })
     }
 }

@@ -148,7 +148,8 @@ impl ReservedSessions {
     pub(crate) fn resume(self) {
         let Self(InheritedSessions { sessions, manifest, report }, host) = self;
         Listeners::inherit_sockets(Vec::new());
-        for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err())
+        for error in
+            sessions.into_iter().filter_map(|(socket, session)| host.resume_session(socket, &session).err())
         {
             tracing::warn!(%error, "could not resume a session after the restart");
         }

@@ -46,7 +46,7 @@ const TICK_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 /// The maximum number of messages that the router reads from one connection before it serves the others.
 const MAX_MESSAGES_PER_POLL: usize = 64;
 /// How long a stopping router waits for another instance to replace the writer on its machine.
-const RESIGNATION_TIMEOUT_MS: u64 = 2000;
+const WRITER_REPLACEMENT_TIMEOUT_MS: u64 = 2000;
 
 /// A local connection to the router, from an instance on this machine or from `redoubt ctl`.
 struct LocalConnection {
@@ -105,7 +105,7 @@ struct ControlFlags {
 
 /// A router that has bound its addresses, but has not yet touched the data directory.
 pub(crate) struct BoundRouter {
-    addresses: Vec<ClientEndpoint>,
+    endpoints: Vec<ClientEndpoint>,
     scaler: Option<Scaler>,
 }
 
@@ -113,7 +113,7 @@ pub(crate) struct BoundRouter {
 struct Router {
     /// The ID of this machine's instance, or 0 in a single-machine cluster.
     id: u16,
-    addresses: Vec<ClientEndpoint>,
+    endpoints: Vec<ClientEndpoint>,
     /// The local connections, keyed by a random number. For an instance, that number is its run ID.
     connections: BTreeMap<u64, LocalConnection>,
     /// The last gossip from each other router and the time it arrived, by router ID.
@@ -131,7 +131,7 @@ struct Router {
     /// drained.
     last_drain_sent_ms: Option<u64>,
     /// When the metadata store last failed. Cleared once its recovery has been logged.
-    store_failed_ms: Option<u64>,
+    store_failed_at_ms: Option<u64>,
     /// The run IDs of the previous writer's readers, which this machine's writer was told to expect when it was
     /// appointed.
     inherited_readers: Vec<u64>,
@@ -140,7 +140,7 @@ struct Router {
     join_response_template: JoinResponse,
     keepalive: Keepalive,
     failover_wait_ms: u64,
-    started: Instant,
+    started_at: Instant,
     now_ms: u64,
     control_flags: Arc<ControlFlags>,
     scaler: Option<Scaler>,
@@ -188,7 +188,7 @@ impl BoundRouter {
         let scaler = settings::is_autoscaling_enabled(settings)
             .then(|| Scaler::new(&start.directory, start.readers, settings))
             .transpose()?;
-        Ok(Self { addresses: ClientEndpoint::bind_all(start, settings)?, scaler })
+        Ok(Self { endpoints: ClientEndpoint::bind_all(start, settings)?, scaler })
     }
 
     /// If autoscaling is enabled, returns a shared handle to the set of instances that should be running.
@@ -204,7 +204,7 @@ impl BoundRouter {
         settings: &Settings,
         left: Option<(Handover, &mut HandoverFiles)>,
     ) -> Result<RouterHandle> {
-        let (Self { addresses, scaler }, inbox, metadata) = (self, Inbox::new()?, cluster.metadata()?);
+        let (Self { endpoints, scaler }, inbox, metadata) = (self, Inbox::new()?, cluster.metadata()?);
         let readers = scaler.as_ref().map_or(start.readers, |scaler| scaler.max_readers);
         let mut join_response_template = JoinResponse { readers, ..JoinResponse::new(start, settings) };
         let (mut id, mut network) = (0, None);
@@ -217,36 +217,36 @@ impl BoundRouter {
             }
             let (peers, runtime) =
                 Peers::start(cluster, address, join_response_template.lease_ms, inbox.sender())?;
-            store::keep_registered(metadata.clone(), id, &peers).map_err(Error::Threads)?;
+            store::keep_registered(metadata.clone(), id, &peers).map_err(Error::ThreadSpawn)?;
             network = Some((peers, runtime));
         }
         let (peers, runtime) = network.unzip();
         let mut router = Router {
             id,
-            addresses,
+            endpoints,
             connections: BTreeMap::new(),
             peer_gossip: BTreeMap::new(),
             peers,
             election: Election::new(id, join_response_template.lease_ms),
             store_jobs: store::spawn(metadata, cluster.machine.clone(), inbox.sender())
-                .map_err(Error::Threads)?,
+                .map_err(Error::ThreadSpawn)?,
             is_store_down: false,
             pending_role_change_count: 0,
             is_suspending: false,
             last_drain_sent_ms: None,
-            store_failed_ms: None,
+            store_failed_at_ms: None,
             inherited_readers: Vec::new(),
             evicted_readers: VecDeque::new(),
             join_response_template,
             keepalive: Keepalive::from_settings(settings),
             failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
-            started: Instant::now(),
+            started_at: Instant::now(),
             now_ms: 0,
             control_flags: Arc::default(),
             scaler,
         };
         let door = match left {
-            Some((handover, files)) => router.take_over(handover, files)?,
+            Some((handover, files)) => router.restore_handover(handover, files)?,
             None => RouterLink::listen(&start.directory)?,
         };
         router.peers.iter().for_each(Peers::resume);
@@ -257,7 +257,7 @@ impl BoundRouter {
             runtime.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
             left
         });
-        Ok(RouterHandle(signals, Some(thread.map_err(Error::Threads)?)))
+        Ok(RouterHandle(signals, Some(thread.map_err(Error::ThreadSpawn)?)))
     }
 }
 
@@ -269,7 +269,7 @@ impl Router {
             self.update_roles();
             self.drain();
             // A session may begin and end between two heartbeats, so count waiting clients before they are handed over.
-            let clients_wait = self.addresses.iter().any(|address| !address.waiting.is_empty());
+            let clients_wait = self.endpoints.iter().any(|address| !address.waiting.is_empty());
             if !self.is_suspending {
                 self.route_clients();
             }
@@ -282,7 +282,8 @@ impl Router {
             if self.control_flags.should_stop.load(Ordering::SeqCst) {
                 let appointment = self.election.appointment();
                 let has_resigned = appointment.writer_run_id.is_none() || appointment.router_id != self.id;
-                let is_late = self.now_ms > *ended_ms.get_or_insert(self.now_ms) + RESIGNATION_TIMEOUT_MS;
+                let is_late =
+                    self.now_ms > *ended_ms.get_or_insert(self.now_ms) + WRITER_REPLACEMENT_TIMEOUT_MS;
                 if has_resigned || is_late || self.is_store_down {
                     return None;
                 }
@@ -291,7 +292,7 @@ impl Router {
     }
 
     fn read_clock(&mut self) {
-        self.now_ms = self.started.elapsed().as_millis() as u64;
+        self.now_ms = self.started_at.elapsed().as_millis() as u64;
     }
 
     /// Waits for activity on any socket, and processes the messages that have arrived.
@@ -299,7 +300,7 @@ impl Router {
         let links = self.connections.values().map(|local| &local.link.0);
         let sockets = [door, inbox.wakeup_fd()].into_iter().chain(links);
         let sockets = sockets.chain(
-            self.addresses.iter().filter(|_| !self.is_suspending).flat_map(ClientEndpoint::active_listeners),
+            self.endpoints.iter().filter(|_| !self.is_suspending).flat_map(ClientEndpoint::active_listeners),
         );
         let mut polled: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
         let _interrupted = poll(&mut polled, Some(&TICK_INTERVAL));
@@ -307,7 +308,7 @@ impl Router {
         self.read_clock();
         let heard = self.connections.keys().zip(&is_ready[2..]).filter_map(|(key, is)| is.then_some(*key));
         for key in heard.collect::<Vec<_>>() {
-            self.receive(key);
+            self.receive_messages(key);
         }
         if is_ready[0]
             && let Ok(socket) = rustix::net::accept_with(door, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)
@@ -321,7 +322,7 @@ impl Router {
         }
     }
 
-    fn receive(&mut self, key: u64) {
+    fn receive_messages(&mut self, key: u64) {
         for _ in 0..MAX_MESSAGES_PER_POLL {
             let Some(received) = self.connections.get(&key).map(|local| local.link.receive()) else { return };
             // Read the clock after the message has arrived: a lease must not start before it was requested.
@@ -343,7 +344,7 @@ impl Router {
             Event::StoreResponse(answer) => self.on_store_response(answer),
             Event::StoreChecked(key, change, outcome) => {
                 self.pending_role_change_count -= 1;
-                if let Err(reason) = outcome.and_then(|()| self.begin_change(key, change)) {
+                if let Err(reason) = outcome.and_then(|()| self.begin_role_change(key, change)) {
                     self.send_to(key, &RouterMessage::from_error(reason), &[]);
                 }
             }
@@ -366,10 +367,10 @@ impl Router {
             Request::Evict { reader } => return self.evict_reader(key, reader),
             Request::Session => {
                 if let Some(at) = self.connections[&key].session_endpoint_index.filter(|_| files.len() == 2) {
-                    self.addresses[at].waiting.push_back(WaitingClient {
+                    self.endpoints[at].waiting.push_back(WaitingClient {
                         files,
-                        since_ms: self.now_ms,
-                        instance: None,
+                        waiting_since_ms: self.now_ms,
+                        assigned_instance: None,
                     });
                 }
                 return;
@@ -396,10 +397,10 @@ impl Router {
                 return;
             }
             Request::Failover { to } => {
-                return self.request_change(key, roles::RequestedRoleChange::Switchover { to });
+                return self.request_role_change(key, roles::RequestedRoleChange::Switchover { to });
             }
             Request::Restart { id } => {
-                return self.request_change(key, roles::RequestedRoleChange::Restart { id });
+                return self.request_role_change(key, roles::RequestedRoleChange::Restart { id });
             }
             Request::Dial { instance, socket } => {
                 self.handle_dial_request(instance, socket, files).unwrap_or_else(RouterMessage::from_error)

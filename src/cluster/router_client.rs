@@ -156,7 +156,7 @@ fn accept_client(
     let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
     let host = host.with_router(proxy_router_id);
     let Some(file) = files.next() else { return host.serve_accepted_socket(Ok(socket), addresses) };
-    if let Err(error) = read_and_zero_file(file).and_then(|session| host.resume(socket, &session)) {
+    if let Err(error) = read_and_zero_file(file).and_then(|session| host.resume_session(socket, &session)) {
         tracing::warn!(%error, "could not resume a session of the previous writer");
     }
 }

@@ -35,9 +35,9 @@ pub(super) struct Scaler {
     pause_after_ms: u64,
     scale_down_after_ms: u64,
     /// When the cluster last had a client, by the router's clock.
-    last_used_ms: u64,
+    last_client_seen_ms: u64,
     /// When the cluster last had a client, by the wall clock that heartbeats use, in microseconds.
-    last_used_us: i64,
+    last_client_wall_time_us: i64,
     /// When the next scheduled job is due, as last reported by a writer.
     pub(super) next_job_us: Option<i64>,
     /// The wall-clock time at which the scaler last ran.
@@ -65,8 +65,8 @@ impl Scaler {
             connections_per_reader: settings.int(Parameter::ReaderConnections) as usize,
             pause_after_ms: settings.int(Parameter::PauseAfter) as u64 * 1000,
             scale_down_after_ms: settings.int(Parameter::ScaleDownAfter) as u64 * 1000,
-            last_used_ms: 0,
-            last_used_us: 0,
+            last_client_seen_ms: 0,
+            last_client_wall_time_us: 0,
             next_job_us: None,
             last_step_us: 0,
             all_readers_needed_ms: 0,
@@ -90,7 +90,7 @@ impl Scaler {
     fn handle_clock_set_back(&mut self) {
         let now_us = now_us();
         if now_us < std::mem::replace(&mut self.last_step_us, now_us) {
-            (self.last_used_us, self.next_job_us) = (now_us, self.next_job_us.map(|_| 0));
+            (self.last_client_wall_time_us, self.next_job_us) = (now_us, self.next_job_us.map(|_| 0));
         }
     }
 
@@ -112,7 +112,7 @@ impl Scaler {
             || self.next_job_us.is_some_and(|at_us| at_us <= now_us() + JOB_LEAD_TIME_US)
             || members.iter().any(|member| member.connections > 0 || !self.is_managed(member));
         if is_used || settled.is_none() {
-            (self.last_used_ms, self.last_used_us) = (now_ms, now_us());
+            (self.last_client_seen_ms, self.last_client_wall_time_us) = (now_ms, now_us());
         }
         match settled.zip(writer) {
             _ if wanted.is_empty() => {
@@ -124,8 +124,8 @@ impl Scaler {
             // The writer stops last, or else a reader would be promoted. It must first have reported any jobs that the
             // last client scheduled.
             Some((_, writer))
-                if (1..=now_ms - self.last_used_ms).contains(&self.pause_after_ms)
-                    && writer.at_us > self.last_used_us =>
+                if (1..=now_ms - self.last_client_seen_ms).contains(&self.pause_after_ms)
+                    && writer.at_us > self.last_client_wall_time_us =>
             {
                 wanted.retain(|id| *id == writer.id && members.len() > 1)
             }

@@ -85,7 +85,7 @@ pub(crate) fn create(archive: &Archive, plan: &RestorePlan, data: &DataDirectory
         &dir.join(PRIMARY_ARCHIVE_FILE),
         &format!("{}\n", archive.location().to_absolute()),
     )?;
-    Ok(cloning::recovery_point(&origin))
+    Ok(cloning::recovery_point_of(&origin))
 }
 
 /// Fails if `source` is the archive of a different branch of the cluster's history than the one that the standby
@@ -142,7 +142,7 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: AdminCa
     // An instance without a name would reject the settings meant for the router that it will have after promotion.
     let name = if mode == Mode::Processes { "instance-1" } else { "" };
     let sessions = restart::inherit_clients(dir)?;
-    let front = BoundServer::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
+    let front = BoundServer::bind(start, &directory::detect_state(dir, mode)?, name, 0, services)?;
     let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN_DIR));
     let _lock = DirectoryLock::acquire(&folder)?;
     let source = fs::read_to_string(dir.join(PRIMARY_ARCHIVE_FILE))?;
@@ -195,12 +195,12 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: AdminCa
             return restart::re_exec_with_clients(listeners, sessions);
         }
         StopReason::Restart => save(),
-        StopReason::Promote { stopped_at, is_verified, call } => {
+        StopReason::Promote { stopped_at, is_verified, requester } => {
             let report = become_primary(&following, stopped_at, is_verified, &settings);
             if let Err(error) = &report {
                 tracing::error!(%error, "the promotion has failed");
             }
-            if let Some(call) = call {
+            if let Some(call) = requester {
                 call.respond(report);
             }
         }
@@ -218,7 +218,7 @@ fn become_primary(
     let (origin, data) = (&following.origin, &following.read_directory()?);
     let (dir, mode, has_joined) = (data.path(), data.mode(), data.machine().is_some());
     progress::mark_step("promotion-sessions-ended");
-    following.catch_up()?;
+    following.replay_received_log()?;
     restore::check_openable(&origin.manifest(), &origin.read_page(PageId::new(0))?)?;
     origin.save()?;
     progress::mark_step("promotion-origin-saved");
@@ -257,10 +257,10 @@ fn become_primary(
     };
     let left_out =
         if following.log_mirror.ends_in_backtrack() { "; an unfinished backtrack was ignored" } else { "" };
-    let message = format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::recovery_point(origin));
+    let message = format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::recovery_point_of(origin));
     tracing::info!("{message}");
     Ok(PromotionReport {
-        at: cloning::recovery_point(origin),
+        at: cloning::recovery_point_of(origin),
         complete: stopped_at.is_some(),
         verified,
         message,

@@ -12,7 +12,7 @@ use redoubt_protocol::{LeaseRenewal, Takeover, heartbeat_interval_ms, usable_lea
 use redoubt_session::CancelSecret;
 use redoubt_session::Instance;
 use redoubt_session::cluster::{
-    Cluster, ClusterStatus, Member, ReaderDirectory, Role, WaitCondition, cpu_percent, now_us,
+    Cluster, ClusterStatus, Member, ReadReplicaDirectory, Role, WaitCondition, cpu_percent, now_us,
 };
 use redoubt_wire::{ConnectionHost, Keepalive};
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ pub(super) struct InstanceState {
     /// [`LeaseRenewal::fenced_epoch`].
     pub(super) fenced_epoch: AtomicU64,
     /// The volume epoch that heartbeats report. See [`Heartbeat::epoch`].
-    epoch: AtomicU64,
+    volume_epoch: AtomicU64,
     /// Whether the instance's sessions are being ended, for any reason.
     pub(super) is_stopping: AtomicBool,
     /// The LSN that new snapshots see while the instance is a reader.
@@ -89,7 +89,7 @@ impl InstanceState {
             started: Instant::now(),
             lease_renewed_ms: AtomicU64::default(),
             fenced_epoch: AtomicU64::default(),
-            epoch: AtomicU64::default(),
+            volume_epoch: AtomicU64::default(),
             is_stopping: AtomicBool::default(),
             visible_lsn: AtomicU64::default(),
             writer_volume: Arc::default(),
@@ -143,7 +143,7 @@ impl InstanceState {
             std::thread::park_timeout(pause);
             pause = (self.heartbeat_interval() / 4).min(pause * 3 / 2);
         }
-        self.epoch.store(epoch.get(), Ordering::Release);
+        self.volume_epoch.store(epoch.get(), Ordering::Release);
         Ok(())
     }
 
@@ -160,7 +160,7 @@ impl InstanceState {
             self.server.get().map(|(instance, _)| Keepalive::from_settings(&instance.settings()).0);
         // Send under the lock, so that a heartbeat with the old role cannot arrive after one with the new role.
         let status = self.status.lock();
-        let (sent_ms, epoch) = (self.now_ms(), self.epoch.load(Ordering::Acquire));
+        let (sent_ms, epoch) = (self.now_ms(), self.volume_epoch.load(Ordering::Acquire));
         self.send_to_router(&Request::Heartbeat(Heartbeat {
             sent_ms,
             member: self.local_member_status(&status),
@@ -304,7 +304,7 @@ impl Cluster for InstanceState {
     }
 }
 
-impl ReaderDirectory for InstanceState {
+impl ReadReplicaDirectory for InstanceState {
     fn available_readers(&self) -> Vec<u64> {
         let members = self.status.lock().members.clone();
         let current =

@@ -99,13 +99,13 @@ impl PageVolume for ReaderVolume {
 /// sent only while the writer's lease is valid.
 pub(super) struct LeasedDurability {
     pub(super) state: Arc<InstanceState>,
-    pub(super) commits: OnceLock<GroupCommit>,
+    pub(super) group_commit: OnceLock<GroupCommit>,
 }
 
 impl LeasedDurability {
     async fn wait_as_writer(&self, volume: &Volume, lsn: Lsn) -> PgResult<()> {
         if lsn > volume.vdl() {
-            self.commits.get_or_init(|| GroupCommit::new(volume.clone())).wait(lsn).await?;
+            self.group_commit.get_or_init(|| GroupCommit::new(volume.clone())).wait(lsn).await?;
         }
         while !self.state.has_lease() {
             if self.state.restart_reason.borrow().is_some() {

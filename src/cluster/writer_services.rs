@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// The running services of a writer.
 pub(crate) struct WriterServices {
     storage: Storage,
-    control: ControlSocket,
+    control_socket: ControlSocket,
     reclaimer: Reclaimer,
     copy_checker: Arc<CopyChecker>,
 }
@@ -36,7 +36,7 @@ impl WriterServices {
             (storage.volume.clone(), storage.zones.clone(), storage.io_method.clone());
         let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
         volume.set_disk_full_timeout(std::time::Duration::from_secs(patience_s));
-        track_commit_timestamps(engine, instance)?;
+        apply_commit_timestamp_setting(engine, instance)?;
         branch::mark_replication_if_new_branch(engine, instance)?;
         if let Err(error) = instance.recover_sequences() {
             tracing::warn!(error = error.message(), "sequences were not advanced past their reserved values");
@@ -53,9 +53,9 @@ impl WriterServices {
         volume.wait_durable_blocking(engine.txns().last_commit_lsn())?;
         migrate_catalogs(instance)?;
         volume.wait_durable_blocking(engine.txns().last_commit_lsn())?;
-        instance.start_autovacuum().map_err(Error::Threads)?;
-        instance.start_subscriptions().map_err(Error::Threads)?;
-        instance.start_cron().map_err(Error::Threads)?;
+        instance.start_autovacuum().map_err(Error::ThreadSpawn)?;
+        instance.start_subscriptions().map_err(Error::ThreadSpawn)?;
+        instance.start_cron().map_err(Error::ThreadSpawn)?;
         if instance.cluster().is_some() {
             reload::adopt_archive_settings(start, instance);
         }
@@ -68,8 +68,8 @@ impl WriterServices {
         Ok(Self {
             storage,
             copy_checker,
-            reclaimer: Reclaimer::start(engine.clone()).map_err(Error::Threads)?,
-            control: ControlSocket::serve(home, move || WriterStatus {
+            reclaimer: Reclaimer::start(engine.clone()).map_err(Error::ThreadSpawn)?,
+            control_socket: ControlSocket::serve(home, move || WriterStatus {
                 io_method: io_method.clone(),
                 embedded_nodes: nodes.as_deref().map(EmbeddedNodes::collect),
                 origin_error: cloning::last_error(),
@@ -80,7 +80,7 @@ impl WriterServices {
 
     /// Stops the services. Call this after all sessions have ended.
     pub(crate) fn stop(self) -> Result<()> {
-        drop(self.control);
+        drop(self.control_socket);
         drop(self.copy_checker);
         self.reclaimer.stop();
         // A clean stop must flush the asynchronous commits to the log.
@@ -91,7 +91,7 @@ impl WriterServices {
 }
 
 /// Applies `track_commit_timestamp`. If it is off, damaged timestamps do not prevent the writer from starting.
-fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
+fn apply_commit_timestamp_setting(engine: &Engine, instance: &Instance) -> Result<()> {
     let settings = instance.settings();
     let is_on = settings.bool(Parameter::TrackCommitTimestamp);
     let kept_xids = is_on.then(|| settings.int(Parameter::AutovacuumFreezeMaxAge) as u64);
@@ -109,7 +109,7 @@ fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
 fn migrate_catalogs(instance: &Arc<Instance>) -> Result<()> {
     let (instance, thread) =
         (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));
-    let bound = thread.spawn(move || instance.migrate()).map_err(Error::Threads)?.join();
+    let bound = thread.spawn(move || instance.migrate()).map_err(Error::ThreadSpawn)?.join();
     bound
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         .context("the catalogs could not be migrated")

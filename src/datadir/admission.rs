@@ -1,7 +1,7 @@
 //! A running member's watch on the metadata store. It keeps the member's copy of the metadata and its list of accepted
 //! certificates current, and stops the member if it has been removed.
 
-use crate::datadir::join_token::GrantAges;
+use crate::datadir::join_token::TokenFirstSeenTimes;
 use crate::datadir::joining::Machine;
 use crate::datadir::metadata::{self, ClusterStore};
 use crate::datadir::registry::{Certificate, REGISTRY_KEY, Registry};
@@ -50,7 +50,7 @@ pub(crate) fn start_membership_watch(machine: &Machine) -> Result<Identity> {
             thread::park_timeout(REFRESH_INTERVAL);
         }
     };
-    thread::Builder::new().name("redoubt-registry".into()).spawn(run).map_err(Error::Threads)?;
+    thread::Builder::new().name("redoubt-registry".into()).spawn(run).map_err(Error::ThreadSpawn)?;
     Ok(identity)
 }
 
@@ -67,7 +67,8 @@ pub(crate) fn track_members(store: &Arc<dyn MetadataStore>) -> Result<MemberAllo
             kept.set(registry.fingerprints(), thread::current());
         }
     };
-    let keeper = thread::Builder::new().name("redoubt-registry".into()).spawn(run).map_err(Error::Threads)?;
+    let keeper =
+        thread::Builder::new().name("redoubt-registry".into()).spawn(run).map_err(Error::ThreadSpawn)?;
     admitted.set(listed, keeper.thread().clone());
     Ok(admitted)
 }
@@ -78,7 +79,7 @@ struct MembershipWatch {
     remote_store: ClusterStore,
     /// The remote metadata store, wrapped so that it is mirrored to this member's local copy.
     mirrored_store: MirroredMetadata,
-    grant_ages: GrantAges,
+    grant_ages: TokenFirstSeenTimes,
     /// Identifies the latest write to the metadata store that this member's local copy is known to include.
     last_copied_write: Option<u64>,
 }
@@ -92,7 +93,7 @@ impl MembershipWatch {
             identity,
             remote_store,
             mirrored_store,
-            grant_ages: GrantAges::default(),
+            grant_ages: TokenFirstSeenTimes::default(),
             last_copied_write: None,
         })
     }

@@ -49,15 +49,15 @@ pub fn alter_system(directory: &Path, change: &SystemChange<'_>) -> Result<(), S
         parse(&text).map_err(failed)?;
     }
     let changed = match *change {
-        SystemChange::Set(name, value) => with_setting(&text, name, Some(value)),
-        SystemChange::Reset(name) => with_setting(&text, name, None),
+        SystemChange::Set(name, value) => text_with_setting(&text, name, Some(value)),
+        SystemChange::Reset(name) => text_with_setting(&text, name, None),
         SystemChange::ResetAll => Ok(text),
     };
     write_durably(&path, &changed.map_err(failed)?).map_err(|error| failed(error.to_string()))
 }
 
 /// Returns a file's text with all lines for a parameter removed, and with a new line appended if `value` is given.
-pub fn with_setting(text: &str, name: &str, value: Option<&str>) -> Result<String, String> {
+pub fn text_with_setting(text: &str, name: &str, value: Option<&str>) -> Result<String, String> {
     let sets_it =
         |line: &str| matches!(parse_line(line), Ok(Some(found)) if found.name.eq_ignore_ascii_case(name));
     let kept: String = text.lines().filter(|line| !sets_it(line)).flat_map(|line| [line, "\n"]).collect();

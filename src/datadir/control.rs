@@ -18,7 +18,7 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 /// Serves the control socket until it is dropped.
 pub(crate) struct ControlSocket {
     /// The socket's path and inode. The inode shows whether a newer writer has since put its own socket at that path.
-    path: Option<(PathBuf, u64)>,
+    path_and_inode: Option<(PathBuf, u64)>,
 }
 
 impl ControlSocket {
@@ -38,10 +38,10 @@ impl ControlSocket {
             std::thread::Builder::new().name("redoubt-control".into()).spawn(answer)
         });
         match started {
-            Ok(_) => Self { path: inode(&path).map(|own| (path, own)) },
+            Ok(_) => Self { path_and_inode: inode(&path).map(|own| (path, own)) },
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "could not open the control socket: ctl status will not show this member");
-                Self { path: None }
+                Self { path_and_inode: None }
             }
         }
     }
@@ -49,7 +49,7 @@ impl ControlSocket {
 
 impl Drop for ControlSocket {
     fn drop(&mut self) {
-        if let Some((path, own)) = &self.path
+        if let Some((path, own)) = &self.path_and_inode
             && inode(path) == Some(*own)
         {
             let _ = fs::remove_file(path);
@@ -77,5 +77,5 @@ pub(crate) fn query<T: DeserializeOwned>(directory: &Path) -> Option<T> {
 
 /// Returns whether a member is listening on its control socket, which it does once it is ready.
 pub(crate) fn is_listening(directory: &Path) -> bool {
-    requests::has_listener(requests::connect_to(&directory.join(SOCKET_NAME)))
+    requests::shows_listener(requests::connect_to(&directory.join(SOCKET_NAME)))
 }

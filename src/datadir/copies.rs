@@ -18,7 +18,7 @@ pub(crate) fn parse(text: &str) -> Result<CopyCount> {
 
 /// Records the number of volume copies for a directory that is being created. In a multi-machine cluster the number is
 /// already in the registry, so this only checks that it matches.
-pub(crate) fn configure(dir: &DataDirectory, copies: Option<CopyCount>) -> Result<()> {
+pub(crate) fn record_copy_count(dir: &DataDirectory, copies: Option<CopyCount>) -> Result<()> {
     match dir.machine() {
         Some(_) => check_matches_configured(dir, copies),
         None => Ok(directory::write_durably(

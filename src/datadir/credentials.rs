@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-const RECORD_KEY: &str = "credentials";
+const CREDENTIALS_KEY: &str = "credentials";
 const MAX_ACCESS_KEYS: usize = 500;
 /// How often the metadata store is retried after it has failed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
@@ -109,7 +109,7 @@ impl Credentials {
             }
         }
         store
-            .read_local_copy(RECORD_KEY)?
+            .read_local_copy(CREDENTIALS_KEY)?
             .map_or_else(|| Ok(CredentialsRecord::default()), |value| Ok(serde_json::from_slice(&value)?))
     }
 
@@ -120,7 +120,7 @@ impl Credentials {
         tracing::warn!(%error, "checking tokens and access keys against this member's local copy of the metadata");
         let (store, is_down) = (Arc::downgrade(store), Arc::clone(&self.is_store_down));
         let probe = move || {
-            while store.upgrade().is_some_and(|store| store.read(RECORD_KEY).is_err()) {
+            while store.upgrade().is_some_and(|store| store.read(CREDENTIALS_KEY).is_err()) {
                 std::thread::park_timeout(PROBE_INTERVAL);
             }
             is_down.store(false, Ordering::SeqCst);
@@ -131,7 +131,7 @@ impl Credentials {
     }
 
     fn read(&self) -> Result<(Option<u64>, CredentialsRecord)> {
-        let Some(found) = self.store()?.read(RECORD_KEY)? else {
+        let Some(found) = self.store()?.read(CREDENTIALS_KEY)? else {
             return Ok((None, CredentialsRecord::default()));
         };
         Ok((Some(found.revision), serde_json::from_slice(&found.value)?))
@@ -145,7 +145,7 @@ impl Credentials {
             if before == after {
                 return Ok(answer);
             }
-            match self.store()?.compare_and_set(RECORD_KEY, revision, &after) {
+            match self.store()?.compare_and_set(CREDENTIALS_KEY, revision, &after) {
                 Err(MetadataError::Conflict) => {}
                 written => return Ok(written.map(|_| answer)?),
             }

@@ -83,7 +83,7 @@ pub enum DirectoryState {
 }
 
 /// Determines the state of a directory without modifying it.
-pub fn examine(dir: &Path, mode: Mode) -> Result<DirectoryState> {
+pub fn detect_state(dir: &Path, mode: Mode) -> Result<DirectoryState> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DirectoryState::Empty),
@@ -211,7 +211,7 @@ fn write_initial_files(dir: &Path) -> io::Result<()> {
 const ARCHIVE_MODE_ON_LINE: &str = "archive_mode = on\n";
 
 /// Like [`begin_initialization`], for a server that creates its own directory.
-pub(crate) fn begin_for_server(start: &ServerOptions, mode: Mode) -> Result<DirectoryLock> {
+pub(crate) fn begin_server_initialization(start: &ServerOptions, mode: Mode) -> Result<DirectoryLock> {
     let lock = begin_initialization(&start.directory)?;
     if start.init_archive {
         write_durably(
@@ -220,7 +220,7 @@ pub(crate) fn begin_for_server(start: &ServerOptions, mode: Mode) -> Result<Dire
         )?;
     }
     let directory = DataDirectory::for_start(&start.directory, mode)?;
-    copies::configure(&directory, start.copies)?;
+    copies::record_copy_count(&directory, start.copies)?;
     if mode == Mode::Processes {
         Cluster::remove_members(&start.directory)?;
     }
@@ -320,9 +320,9 @@ mod tests {
     #[test]
     fn a_directory_is_created_locked_and_checked_for_version_and_mode() {
         let dir = scratch_dir("made");
-        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::Empty));
+        assert_eq!(detect_state(&dir, Mode::Embedded).ok(), Some(DirectoryState::Empty));
         let first = begin_initialization(&dir).expect("made");
-        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::Unfinished));
+        assert_eq!(detect_state(&dir, Mode::Embedded).ok(), Some(DirectoryState::Unfinished));
         fs::create_dir(volume_dir(&dir)).expect("made");
         assert!(matches!(begin_initialization(&dir), Err(Error::InUse(_))) && volume_dir(&dir).exists());
         drop(first);
@@ -330,19 +330,22 @@ mod tests {
         assert!(!volume_dir(&dir).exists(), "remains of an unfinished start are removed");
         finish_initialization(&dir, Mode::Embedded).expect("finished");
         assert!(matches!(begin_initialization(&dir), Err(Error::InUse(_))));
-        assert_eq!(examine(&dir, Mode::Embedded).ok(), Some(DirectoryState::HasCluster));
+        assert_eq!(detect_state(&dir, Mode::Embedded).ok(), Some(DirectoryState::HasCluster));
         fs::write(dir.join(VERSION_FILE), "1\n").expect("written");
         assert!(
-            examine(&dir, Mode::Embedded)
+            detect_state(&dir, Mode::Embedded)
                 .expect_err("another version")
                 .to_string()
                 .contains("format version 1")
         );
         fs::write(dir.join(VERSION_FILE), "2\nprocesses\n").expect("written");
         assert!(
-            examine(&dir, Mode::Embedded).expect_err("another mode").to_string().contains("processes mode")
+            detect_state(&dir, Mode::Embedded)
+                .expect_err("another mode")
+                .to_string()
+                .contains("processes mode")
         );
-        assert_eq!(examine(&dir, Mode::Processes).ok(), Some(DirectoryState::HasCluster));
+        assert_eq!(detect_state(&dir, Mode::Processes).ok(), Some(DirectoryState::HasCluster));
         assert_eq!(Mode::detect(&dir), Some(Mode::Processes));
         fs::remove_dir_all(&dir).expect("removed");
     }

@@ -45,7 +45,7 @@ pub(crate) fn new_volume_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result
 
 /// Estimates the disk space that the storage nodes need in order to write pages to their existing volume.
 /// `packed_bytes` is the pages' compressed size.
-pub(crate) fn page_write_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
+pub(crate) fn disk_bytes_for_page_writes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
     local_node_disk_bytes(dir, packed_bytes, packed_bytes)
 }
 

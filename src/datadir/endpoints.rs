@@ -85,7 +85,7 @@ impl Endpoints {
             .name("redoubt-address".into())
             .spawn(repeat)
             .map(drop)
-            .map_err(Error::Threads)
+            .map_err(Error::ThreadSpawn)
     }
 
     fn ensure_published(&self, claim: &mut AddressClaim, own: &NodeAddress) -> Result<()> {

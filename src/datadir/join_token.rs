@@ -170,9 +170,9 @@ impl TokenGrant {
 /// The time at which this member first saw each join token in the registry. A token is deleted based on the time
 /// elapsed since then, not on the wall clock. Otherwise one member's wrong clock could revoke all tokens.
 #[derive(Default)]
-pub(super) struct GrantAges(BTreeMap<String, Instant>);
+pub(super) struct TokenFirstSeenTimes(BTreeMap<String, Instant>);
 
-impl GrantAges {
+impl TokenFirstSeenTimes {
     /// Deletes from the registry each join token that this member has known for longer than the token's lifetime.
     pub(super) fn remove_expired(&mut self, registry: &mut Registry) {
         self.0.retain(|key, _| registry.grants.iter().any(|grant| grant.authority_key.0 == *key));

@@ -29,7 +29,7 @@ const MACHINE_FILE: &str = "machine.json";
 #[derive(Clone, Default)]
 pub(crate) struct JoinOptions {
     /// The cluster's join token.
-    pub(crate) join: Option<String>,
+    pub(crate) join_token: Option<String>,
     /// The address or host name at which other machines reach this one.
     pub(crate) advertise: Option<String>,
 }
@@ -180,11 +180,15 @@ impl JoinOptions {
         // directory.
         let joined =
             Mode::detect(dir).map(|_| Machine::read(dir)).transpose()?.flatten().map(|own| own.metadata);
-        let token =
-            self.join.as_deref().filter(|_| self.join != joined).map(JoinToken::resolve).transpose()?;
+        let token = self
+            .join_token
+            .as_deref()
+            .filter(|_| self.join_token != joined)
+            .map(JoinToken::resolve)
+            .transpose()?;
         if let Some(token) = &token
             && Mode::detect(dir).is_none()
-            && directory::examine(dir, Mode::Processes)? != DirectoryState::HasCluster
+            && directory::detect_state(dir, Mode::Processes)? != DirectoryState::HasCluster
         {
             self.join_as(dir, token, part).context("could not join")?;
         }

@@ -181,7 +181,7 @@ pub struct MemberLock {
     _lock: Option<DirectoryLock>,
     pid_file: PathBuf,
     /// A shared lock on the PID file, which shows a supervisor that the member is running.
-    _running: fs::File,
+    _pid_file_lock: fs::File,
 }
 
 impl MemberLock {
@@ -200,9 +200,9 @@ impl MemberLock {
             }
             written => written.context(format!("could not write \"{}\"", pid_file.display()))?,
         }
-        let _running = fs::File::open(&pid_file)?;
-        _running.lock_shared()?;
-        Ok(Self { _lock: lock, pid_file, _running })
+        let _pid_file_lock = fs::File::open(&pid_file)?;
+        _pid_file_lock.lock_shared()?;
+        Ok(Self { _lock: lock, pid_file, _pid_file_lock })
     }
 
     /// Locks a member's directory. Fails if that member is already running.
@@ -220,7 +220,7 @@ impl MemberLock {
     pub fn acquire_or_share(directory: &Path) -> Result<Self> {
         match Self::acquire(directory) {
             Err(Error::Lock(LockError::Held { holder_pid, .. })) => {
-                tracing::warn!("another writer is alive{}; it will be fenced", pid_suffix(holder_pid));
+                tracing::warn!("another writer is alive{}; it will be fenced", format_pid_suffix(holder_pid));
                 Self::write_pid_file(directory, None)
             }
             other => other,
@@ -238,6 +238,6 @@ impl Drop for MemberLock {
     }
 }
 
-fn pid_suffix(holder: Option<u32>) -> String {
+fn format_pid_suffix(holder: Option<u32>) -> String {
     holder.map(|pid| format!(" (PID {pid})")).unwrap_or_default()
 }

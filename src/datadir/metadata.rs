@@ -64,7 +64,7 @@ fn open_file_store(folder: &Path) -> Result<SharedFileMetadata> {
 /// Writes a member's local copy of the metadata back to a metadata store that has lost its data. With `url`, the member
 /// uses the store at that URL from now on. Other members then add any newer records that they have, and the writer adds
 /// the volume layout.
-pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
+pub(crate) fn rebuild_store(dir: &Path, url: Option<&str>) -> Result<()> {
     match Topology::detect(dir)? {
         Topology::MultiMachine(machine) => {
             let machine = machine.with_metadata_url(url);
@@ -77,11 +77,11 @@ pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
     Ok(open(dir)?.synchronize()?)
 }
 
-fn restore_registry(ClusterStore { remote, url, cluster, .. }: &ClusterStore, dir: &Path) -> Result<()> {
+fn restore_registry(ClusterStore { remote, url, cluster_id, .. }: &ClusterStore, dir: &Path) -> Result<()> {
     loop {
         let stored = remote.read(REGISTRY_KEY)?;
         match stored.as_ref().and_then(|stored| Registry::decode(&stored.value).ok()) {
-            Some(registry) if registry.cluster == *cluster => return Ok(()),
+            Some(registry) if registry.cluster == *cluster_id => return Ok(()),
             Some(registry) if registry.has_had_members() => {
                 return Err(format!("{url} holds another cluster").into());
             }
@@ -104,13 +104,13 @@ fn restore_registry(ClusterStore { remote, url, cluster, .. }: &ClusterStore, di
 pub(crate) struct ClusterStore {
     remote: Arc<RemoteStore>,
     url: String,
-    cluster: u64,
+    cluster_id: u64,
     registry_checked_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl ClusterStore {
-    pub(super) fn new(remote: RemoteStore, url: &str, cluster: u64) -> Self {
-        Self { remote: Arc::new(remote), url: url.into(), cluster, registry_checked_at: Arc::default() }
+    pub(super) fn new(remote: RemoteStore, url: &str, cluster_id: u64) -> Self {
+        Self { remote: Arc::new(remote), url: url.into(), cluster_id, registry_checked_at: Arc::default() }
     }
 
     /// Checks that the metadata store accepts writes. Unlike [`check_writable`], it adds no revision to the store's
@@ -141,7 +141,7 @@ impl ClusterStore {
         found: Option<ValueWithRevision>,
     ) -> Result<ValueWithRevision, MetadataError> {
         let is_own = |found: &ValueWithRevision| {
-            Registry::decode(&found.value).is_ok_and(|found| found.cluster == self.cluster)
+            Registry::decode(&found.value).is_ok_and(|found| found.cluster == self.cluster_id)
         };
         let found = found.filter(is_own);
         *self.registry_checked_at.lock() = found.as_ref().map(|_| Instant::now());

@@ -60,7 +60,7 @@ pub(crate) fn is_running(dir: &Path) -> bool {
     let listens = |folder: PathBuf| {
         ["owner", "control", "standby"]
             .iter()
-            .any(|socket| requests::has_listener(requests::connect(&folder, socket)))
+            .any(|socket| requests::shows_listener(requests::connect(&folder, socket)))
     };
     member_dirs(dir).any(listens) || !list_processes(dir).is_empty()
 }

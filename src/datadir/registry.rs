@@ -92,7 +92,7 @@ impl Registry {
         (1..=self.last_instance).filter(|id| !self.removed_instances.contains(id))
     }
 
-    pub(crate) fn name_of(&self, is_node: bool, id: u16) -> Option<String> {
+    pub(crate) fn member_name(&self, is_node: bool, id: u16) -> Option<String> {
         self.certificates.iter().find(|listed| (listed.is_node, listed.id) == (is_node, id))?.name.clone()
     }
 

@@ -83,7 +83,7 @@ pub(crate) fn connect_with_timeout(
 }
 
 /// Returns whether the result of a connection attempt shows that a process is listening, even a hung one.
-pub(crate) fn has_listener<T>(connected: io::Result<T>) -> bool {
+pub(crate) fn shows_listener<T>(connected: io::Result<T>) -> bool {
     connected.err().is_none_or(|error| is_timeout(&error))
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn setting_value(start: &ServerOptions, name: &str) -> Result<String>
     let mode = Topology::for_start(&start.directory, start.mode)?.mode();
     let (settings, _) = load_settings_and_rules(
         start,
-        directory::examine(&start.directory, mode)? == DirectoryState::HasCluster,
+        directory::detect_state(&start.directory, mode)? == DirectoryState::HasCluster,
     )?;
     match Parameter::by_name(name) {
         Some(parameter) => Ok(settings.pg_settings_values(parameter).0),
@@ -134,7 +134,7 @@ fn default_shared_buffers(share_kib: u64) -> String {
 /// Returns the most memory that an instance can use: its share of the machine, or less under `ulimit -d` or `-v`.
 pub(crate) fn max_memory_bytes(start: &ServerOptions) -> usize {
     let share = available_memory_bytes() / u64::from(start.readers + 1);
-    crate::program::mapping_limits().into_iter().flatten().fold(share, u64::min) as usize
+    crate::program::memory_ulimits().into_iter().flatten().fold(share, u64::min) as usize
 }
 
 /// Estimates how much the kernel could cache now, alongside a buffer pool of `buffer_bytes`.

@@ -106,7 +106,7 @@ impl std::fmt::Display for Difference {
 
 /// Synchronises one directory's files with the cluster-wide configuration.
 pub(crate) struct SharedConfig {
-    start: ServerOptions,
+    server_options: ServerOptions,
     /// This directory's membership details and the cluster's metadata store, in a multi-machine cluster.
     member: Option<(Machine, Arc<dyn MetadataStore>)>,
 }
@@ -145,7 +145,7 @@ pub(crate) fn publish(dir: &Path) -> Result<()> {
     if shared.member.as_ref().is_none_or(|(machine, _)| machine.is_node) {
         return Err("only an instance of a cluster on several machines has files to publish".into());
     }
-    settings::load_rules(dir, &settings::load_settings(&shared.start, true)?, None, true)?;
+    settings::load_rules(dir, &settings::load_settings(&shared.server_options, true)?, None, true)?;
     publish_unchecked(dir)
 }
 
@@ -176,7 +176,10 @@ impl SharedConfig {
     /// Opens the shared configuration for an instance. The metadata store is not contacted yet.
     pub(crate) fn open(start: &ServerOptions) -> Result<Self> {
         let connect = |machine: Machine| machine.open_store().map(|store| (machine, Arc::new(store) as _));
-        Ok(Self { start: start.clone(), member: Machine::read(&start.directory)?.map(connect).transpose()? })
+        Ok(Self {
+            server_options: start.clone(),
+            member: Machine::read(&start.directory)?.map(connect).transpose()?,
+        })
     }
 
     /// Opens the shared configuration for a storage node or a command.
@@ -207,7 +210,7 @@ impl SharedConfig {
     /// Receives other members' configuration changes, and publishes any local changes that the metadata store lacks. If
     /// there are none of either, this costs one read of the store.
     pub(crate) fn poll(&self) -> Result<ReloadVersion> {
-        let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
+        let known = read_replica(&self.server_options.directory)?.unwrap_or_default().record;
         match &self.member {
             Some((_, store)) if read_record(&**store)?.1 != known => Ok(reload_version(
                 &self.reconcile(Some(&self.merge_into_store(|_| ())?), SyncScope::Receive)?,
@@ -221,7 +224,7 @@ impl SharedConfig {
         let shared_key = |name: &str| files::setting_key(AUTO_FILE, name).filter(|_| self.spans_machines());
         match *change {
             SystemChange::Set(name, value) if let Some(key) = shared_key(name) => {
-                config::with_setting("", name, Some(value))?;
+                config::text_with_setting("", name, Some(value))?;
                 self.apply_change(|record, author| record.set(&key, Some(value), author))
             }
             SystemChange::Reset(name) if let Some(key) = shared_key(name) => {
@@ -236,7 +239,7 @@ impl SharedConfig {
                     })?;
                 }
                 let _lock = self.lock()?;
-                Ok(config::alter_system(&self.start.directory, change)?)
+                Ok(config::alter_system(&self.server_options.directory, change)?)
             }
         }
     }
@@ -255,7 +258,8 @@ impl SharedConfig {
 
     fn compute_differences(&self, stored: Option<ConfigRecord>) -> Result<Vec<Difference>> {
         let Some((machine, _)) = &self.member else { return Ok(Vec::new()) };
-        let Replica { record, arguments, .. } = read_replica(&self.start.directory)?.unwrap_or_default();
+        let Replica { record, arguments, .. } =
+            read_replica(&self.server_options.directory)?.unwrap_or_default();
         let (record, mut found) = (stored.unwrap_or(record), Vec::new());
         let mut compare =
             |what: &str, here: Option<&String>, cluster: Option<&str>, shown: fn(&str) -> String| {
@@ -273,7 +277,8 @@ impl SharedConfig {
             record.value(ENCRYPTION_KEY),
             str::to_owned,
         );
-        for file in SharedFile::read_all(&self.start.directory)?.iter().filter(|_| !machine.is_node) {
+        for file in SharedFile::read_all(&self.server_options.directory)?.iter().filter(|_| !machine.is_node)
+        {
             let values = file.values();
             for key in keys_for_file(file, &values, &record) {
                 compare(
@@ -313,7 +318,7 @@ impl SharedConfig {
     /// Merges this directory's copy of the configuration into the metadata store, and applies `change` to the result.
     /// No lock is held meanwhile, because the store may hang.
     fn merge_into_store(&self, change: impl Fn(&mut ConfigRecord)) -> Result<ConfigRecord> {
-        let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
+        let known = read_replica(&self.server_options.directory)?.unwrap_or_default().record;
         let Some((_, store)) = &self.member else { return Ok(known) };
         update_record(&**store, |record| {
             record.merge(&known);
@@ -325,7 +330,7 @@ impl SharedConfig {
     /// the directory's copy of the cluster's configuration. After a crash between the two, the same changes are
     /// received again, and the files already match them.
     fn reconcile(&self, stored: Option<&ConfigRecord>, scope: SyncScope) -> Result<ConfigRecord> {
-        let (dir, _lock) = (&self.start.directory, self.lock()?);
+        let (dir, _lock) = (&self.server_options.directory, self.lock()?);
         let before = read_replica(dir)?;
         let mut replica = before.clone().unwrap_or_default();
         stored.into_iter().for_each(|stored| replica.record.merge(stored));
@@ -335,7 +340,7 @@ impl SharedConfig {
             let settings_load = if machine.is_node {
                 Ok(())
             } else {
-                settings::load_settings(&self.start, true)
+                settings::load_settings(&self.server_options, true)
                     .and_then(|loaded| settings::load_tls(dir, &loaded))
                     .map(drop)
             };
@@ -349,8 +354,9 @@ impl SharedConfig {
             // settings name.
             let has_served =
                 !machine.is_node && replica.seen.get(HBA_FILE).is_none_or(|rules| rules != REJECT_ALL_RULES);
-            let keeps_tls =
-                has_served && settings_load.is_ok() && !tls::would_certificates_load(&self.start, &replica);
+            let keeps_tls = has_served
+                && settings_load.is_ok()
+                && !tls::would_certificates_load(&self.server_options, &replica);
             for file in files {
                 let edited_us = file.is_valid(settings_load.is_ok()).then_some(file.modified_us);
                 self.reconcile_file(&mut replica, file, edited_us, scope, keeps_tls)?;
@@ -432,7 +438,7 @@ impl SharedConfig {
     fn record_archive_arguments(&self, replica: &mut Replica) {
         let (names, author) =
             (ARCHIVE_SETTINGS.map(|parameter| parameter.definition().name), self.change_author());
-        let given = self.start.settings.iter().flat_map(|argument| config::parse_argument(argument));
+        let given = self.server_options.settings.iter().flat_map(|argument| config::parse_argument(argument));
         replica.arguments = given.map(|given| (given.name.to_ascii_lowercase(), given.value)).collect();
         replica.arguments.retain(|name, _| names.contains(&name.as_str()));
         for name in names {
@@ -448,7 +454,7 @@ impl SharedConfig {
     }
 
     fn local_encryption_value(&self) -> Result<String> {
-        let dir = &self.start.directory;
+        let dir = &self.server_options.directory;
         Ok(if encryption::is_encrypted(dir) {
             encryption::master_key_of(dir)?.to_string()
         } else {
@@ -462,7 +468,7 @@ impl SharedConfig {
 
     /// Locks the configuration files against other threads and processes.
     fn lock(&self) -> Result<DirectoryLock> {
-        Ok(DirectoryLock::wait_for_named(&self.start.directory, "configuration.lock")?)
+        Ok(DirectoryLock::wait_for_named(&self.server_options.directory, "configuration.lock")?)
     }
 }
 

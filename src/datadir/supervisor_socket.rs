@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 pub(crate) const SUPERVISOR_SOCKET: &str = "owner";
 /// The file that a command locks while it has exclusive use of the volume. A server starts only when the file is
 /// unlocked.
-pub(crate) const MAINTENANCE_FILE: &str = "maintenance";
+pub(crate) const MAINTENANCE_LOCK_FILE: &str = "maintenance";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -45,7 +45,7 @@ pub(crate) struct SupervisorInfo {
 
 /// Returns whether a `redoubt start` is running in a directory and is not stopping.
 pub(crate) fn is_listening(directory: &Path) -> bool {
-    requests::has_listener(requests::connect(directory, SUPERVISOR_SOCKET))
+    requests::shows_listener(requests::connect(directory, SUPERVISOR_SOCKET))
 }
 
 /// Sends a request to the `redoubt start` that is running in a directory.

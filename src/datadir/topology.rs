@@ -81,7 +81,7 @@ impl DataDirectory {
 
     /// Returns the directory's description as a member of a multi-machine cluster. A standby is not a member until it
     /// is promoted.
-    pub(crate) fn member(&self) -> Option<&Machine> {
+    pub(crate) fn as_cluster_member(&self) -> Option<&Machine> {
         if let Topology::MultiMachine(machine) = &self.topology { Some(machine) } else { None }
     }
 
@@ -112,7 +112,7 @@ impl DataDirectory {
     /// Returns the instances that have joined a multi-machine cluster, whether or not they are running. In other
     /// topologies instances do not register.
     pub(crate) fn registered_instances(&self) -> Result<Vec<u16>> {
-        let Some(machine) = self.member() else { return Ok(Vec::new()) };
+        let Some(machine) = self.as_cluster_member() else { return Ok(Vec::new()) };
         let registry = Registry::read(&machine.open_store()?)?;
         Ok(registry.instance_ids().collect())
     }
@@ -122,7 +122,7 @@ impl Topology {
     /// Determines a directory's topology. Fails unless it contains a cluster in a format that this binary can read.
     pub(crate) fn detect(dir: &Path) -> Result<Self> {
         let mode = Mode::detect(dir).unwrap_or_default();
-        match directory::examine(dir, mode)? {
+        match directory::detect_state(dir, mode)? {
             DirectoryState::HasCluster => Self::for_start(dir, mode),
             DirectoryState::Empty | DirectoryState::Unfinished => Err(Error::NoCluster(dir.into())),
         }

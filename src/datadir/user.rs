@@ -10,7 +10,7 @@ use std::process::Command;
 
 /// If run by root, switches to the user that owns `dir`. Must be called while the process has only one thread; later
 /// threads inherit the user.
-pub(crate) fn become_owner_of(dir: &Path) -> Result<()> {
+pub(crate) fn switch_to_dir_owner(dir: &Path) -> Result<()> {
     let Some(found) = dir.metadata().ok().filter(|found| geteuid().is_root() && found.uid() != 0) else {
         return Ok(());
     };

@@ -112,7 +112,7 @@ impl Import<'_> {
             }
             let keeps_failing = errors.saturating_sub(errors_before) >= MAX_APPLY_ERRORS;
             if keeps_failing || seen.elapsed() > MAX_DISCONNECTED_TIME {
-                let [oid, name, error] = self.last_error()?;
+                let [oid, name, error] = self.last_apply_error()?;
                 return Ok(Some(match oid.parse() {
                     Ok(oid) => StuckReason::Table { oid, name, error },
                     Err(_) if keeps_failing => StuckReason::Stream(error),
@@ -124,7 +124,7 @@ impl Import<'_> {
         }
     }
 
-    fn last_error(&mut self) -> Result<[String; 3]> {
+    fn last_apply_error(&mut self) -> Result<[String; 3]> {
         let query = format!(
             "SELECT remote_relid, remote_relname, concat(message, ' (' || detail || ')')
              FROM redoubt_subscription_errors(), pg_subscription s WHERE subid = s.oid AND subname = '{}'",

@@ -212,7 +212,7 @@ pub(super) fn check_contents(
     let mut probes = vec!["SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata".to_owned()];
     for table in tables::list(source, schema)? {
         probes.extend(table.is_extension_config.then(|| format!("SELECT * FROM {} LIMIT 0", table.name)));
-        let Some(how) = table.replicated_changes.limitation() else { continue };
+        let Some(how) = table.replicated_changes.describe_limitation() else { continue };
         notes.push(format!(
             "{} {how}; the cutover copies it ({} kB) if it differs",
             table.name,

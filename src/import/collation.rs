@@ -5,7 +5,7 @@ use super::check::Finding;
 use super::connection::Connection;
 use super::database::Locale;
 use crate::error::Result;
-use redoubt_functions::collation::Version;
+use redoubt_functions::collation::CollatorVersion;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
@@ -22,20 +22,20 @@ const MAX_SAMPLED_COLUMNS: usize = 100;
 const SAMPLED_VALUES_PER_COLUMN: usize = 200;
 
 /// Returns the glibc version whose order a database's `libc` collations use, if it can be determined.
-pub(super) fn detect_glibc_version(server: &mut Connection) -> Result<Option<Version>> {
+pub(super) fn detect_glibc_version(server: &mut Connection) -> Result<Option<CollatorVersion>> {
     let [version, of_others] = server.query_row(
         "SELECT to_jsonb(d) ->> 'datcollversion',
              (SELECT collversion FROM pg_collation WHERE collprovider = 'c' AND collversion IS NOT NULL ORDER BY oid LIMIT 1)
          FROM pg_database d WHERE datname = current_database()",
     )?;
-    if let Some(version) = Version::from_remote_version(&version) {
+    if let Some(version) = CollatorVersion::from_remote_version(&version) {
         return Ok(Some(version));
     }
     if matches!(Locale::read(server)?, Locale::Libc { collate, .. } if collate.contains('_')) {
         let is_old = server.is_true("'11'::text < '1-1'")?;
-        return Ok(Some(if is_old { Version::Glibc226 } else { Version::Glibc228 }));
+        return Ok(Some(if is_old { CollatorVersion::Glibc226 } else { CollatorVersion::Glibc228 }));
     }
-    Ok(Version::from_remote_version(&of_others))
+    Ok(CollatorVersion::from_remote_version(&of_others))
 }
 
 /// Makes the databases and collations that this target session creates use the source's collation version.

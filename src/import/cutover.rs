@@ -22,7 +22,7 @@ const OPEN_WRITE_TRANSACTIONS_SQL: &str = "
     UNION ALL SELECT transaction::text, 'prepared transaction ' || gid FROM pg_prepared_xacts WHERE database = current_database()";
 const CURRENT_SNAPSHOT_SQL: &str = "SELECT pg_current_snapshot()";
 /// The maximum number of times that the source is read again because a transaction committed during the previous read.
-const MAX_REREADS: usize = 2;
+const MAX_SOURCE_REREADS: usize = 2;
 const SEQUENCES_PER_QUERY: usize = 256;
 /// A query that generates the statements to drop and re-create the foreign keys between partitioned tables.
 const PARTITIONED_FOREIGN_KEYS_SQL: &str = "
@@ -137,7 +137,7 @@ impl Import<'_> {
 
     fn create_remaining_objects(&mut self, schema: &Schema) -> Result<()> {
         tracing::info!("creating the remaining objects");
-        let mut entries = schema.pending(&self.journal, ..Stage::EventTrigger);
+        let mut entries = schema.pending_entries(&self.journal, ..Stage::EventTrigger);
         sort_indexes_first(&mut entries);
         for stage in entries.chunk_by(|one, next| one.stage == next.stage) {
             if stage[0].stage == Stage::Attachment {
@@ -183,7 +183,7 @@ impl Import<'_> {
     /// Resumes a cutover that was interrupted during cleanup.
     pub(super) fn resume_cutover(&mut self, schema: &Schema) -> Result<VerifiedContents> {
         schema.check_unchanged(&self.journal)?;
-        let compared = match schema.pending(&self.journal, ..Stage::EventTrigger).first() {
+        let compared = match schema.pending_entries(&self.journal, ..Stage::EventTrigger).first() {
             Some(entry) => Err(format!("{} is new", entry.name).into()),
             None => self.verify_again(schema),
         };
@@ -202,7 +202,7 @@ impl Import<'_> {
             "reading the target",
             &tables,
             |table| table.bytes,
-            |job, table| table.checksum(&mut job.target),
+            |job, table| table.compute_checksum(&mut job.target),
         )?;
         let compared = VerifiedContents {
             snapshot: None,
@@ -265,8 +265,8 @@ impl Import<'_> {
             |table| table.bytes,
             |job, table| {
                 std::thread::scope(|scope| {
-                    let of_source = scope.spawn(|| table.checksum(&mut job.source));
-                    let of_target = table.checksum(&mut job.target)?;
+                    let of_source = scope.spawn(|| table.compute_checksum(&mut job.source));
+                    let of_target = table.compute_checksum(&mut job.target)?;
                     Ok([of_source.join().expect("a query does not panic")?, of_target])
                 })
             },
@@ -279,7 +279,7 @@ impl Import<'_> {
             label,
             tables,
             |table| table.bytes,
-            |job, table| table.checksum(&mut job.source),
+            |job, table| table.compute_checksum(&mut job.source),
         )
     }
 
@@ -363,7 +363,7 @@ impl Import<'_> {
         tables: &[&Table],
     ) -> Result<Option<String>> {
         let mut seen = compared.snapshot.clone();
-        for rereads in 0..=MAX_REREADS {
+        for rereads in 0..=MAX_SOURCE_REREADS {
             let current = Schema::read(self.options, &mut self.source, &mut self.target, &self.journal)?;
             // The dump omits the relations that the role cannot read.
             let unreadable = self.source.query_rows(check::UNREADABLE_RELATIONS_SQL)?;
@@ -380,7 +380,7 @@ impl Import<'_> {
                 break;
             }
             // The commits may have come from autovacuum, or from another database.
-            if rereads == MAX_REREADS {
+            if rereads == MAX_SOURCE_REREADS {
                 tracing::warn!(
                     "the source's server keeps committing, perhaps in other databases; a write during the last read would be missed"
                 );

@@ -58,7 +58,7 @@ impl DryRun<'_, '_> {
         // The content checks have already listed the excluded objects.
         report.lines.clear();
         let mut assuming = self.import.journal.clone();
-        options.assume.iter().for_each(|name| assuming.remove_in_memory(RowKind::Created, name));
+        options.assumed_objects.iter().for_each(|name| assuming.remove_in_memory(RowKind::Created, name));
         let outcomes = [
             self.import.check_can_publish(),
             if options.with_reverse_replication { self.import.check_reverse_replication() } else { Ok(()) },
@@ -100,7 +100,7 @@ impl DryRun<'_, '_> {
     /// Records a failed step as a problem. If the dry run has only some of the rows, a data error is recorded as a note
     /// instead, because the missing rows may have caused it.
     fn add_failure(&mut self, what: &str, error: &Error) {
-        if self.note_if_due_to_collation(what, error) {
+        if self.note_if_collation_error(what, error) {
             return;
         }
         let is_about_rows = sqlstate_of(error).is_some_and(|state| {
@@ -116,7 +116,7 @@ impl DryRun<'_, '_> {
 
     /// If the error may be caused by the dry run's lack of the database's collation, records it as a note and returns
     /// true. Check constraints and partition bounds may hold only under the right sort order.
-    fn note_if_due_to_collation(&mut self, what: &str, error: &Error) -> bool {
+    fn note_if_collation_error(&mut self, what: &str, error: &Error) -> bool {
         let states = [code::CHECK_VIOLATION, code::INVALID_OBJECT_DEFINITION];
         let may_be = self.lacks_collation && sqlstate_of(error).is_some_and(|state| states.contains(&state));
         self.findings.extend(may_be.then(|| {
@@ -171,9 +171,9 @@ impl DryRun<'_, '_> {
     /// Creates the objects that the target lacks, loads sample rows, and refreshes the materialized views.
     fn load_schema_and_samples(&mut self, tables: &[Table]) -> Result<()> {
         let schema = self.schema;
-        self.create_entries(schema.pending(&self.import.journal, ..=Stage::Definition))?;
+        self.create_entries(schema.pending_entries(&self.import.journal, ..=Stage::Definition))?;
         self.import.target_settings = self.import.settings.accepted_by(&mut self.import.target)?;
-        let mut entries = schema.pending(&self.import.journal, Stage::Attachment..=Stage::Privilege);
+        let mut entries = schema.pending_entries(&self.import.journal, Stage::Attachment..=Stage::Privilege);
         if self.import.journal.phase() == Phase::Following {
             cutover::sort_indexes_first(&mut entries);
         }
@@ -184,13 +184,15 @@ impl DryRun<'_, '_> {
                 self.copy_sample(table)?;
             }
         }
-        self.create_entries(schema.pending(&self.import.journal, Stage::Cutover..Stage::EventTrigger))?;
+        self.create_entries(
+            schema.pending_entries(&self.import.journal, Stage::Cutover..Stage::EventTrigger),
+        )?;
         for (view, error) in self.import.refresh_views(schema)? {
             if self.relation_exists(&view)? {
                 self.add_failure(&format!("could not refresh {view}"), &error);
             }
         }
-        self.create_entries(schema.pending(&self.import.journal, Stage::EventTrigger..))?;
+        self.create_entries(schema.pending_entries(&self.import.journal, Stage::EventTrigger..))?;
         if self.skipped_count > 0 {
             self.findings.push(Finding::Note(format!(
                 "{} objects that depend on failed ones were not tried",
@@ -209,7 +211,7 @@ impl DryRun<'_, '_> {
         let [here] = self.import.target.query_row("SELECT current_database()")?;
         let [planned, here] =
             [database::target_database_name(options), &here].map(schema::database_reference_sql);
-        for entry in entries.into_iter().filter(|entry| !options.assume.contains(&entry.name)) {
+        for entry in entries.into_iter().filter(|entry| !options.assumed_objects.contains(&entry.name)) {
             let (Import { target, target_settings, .. }, sql) =
                 (&mut *self.import, entry.statements().replace(&planned, &here));
             if entry.depends_on(&self.failed_entry_ids) {
@@ -244,7 +246,7 @@ impl DryRun<'_, '_> {
                 *source = Connection::to_source(options)?;
                 self.has_incomplete_rows = true;
                 let what = format!("could not copy {}", table.name);
-                if !self.note_if_due_to_collation(&what, &error) {
+                if !self.note_if_collation_error(&what, &error) {
                     self.add_problem(format!("{what}: {error}"));
                 }
             }

@@ -23,8 +23,8 @@ pub(super) struct TocEntry {
     /// The object type, such as `TABLE` or `FK CONSTRAINT`.
     pub kind: String,
     pub is_post_data: bool,
-    pub create: String,
-    pub drop: String,
+    pub create_sql: String,
+    pub drop_sql: String,
     pub schema: String,
     pub owner: String,
     pub dependencies: Vec<i64>,
@@ -99,7 +99,7 @@ impl TocParser<'_> {
         );
         let (tag, kind, is_post_data) =
             (self.read_string()?, self.read_string()?, self.read_integer()? == SECTION_POST_DATA);
-        let (create, drop, _copy) = (self.read_string()?, self.read_string()?, self.read_string()?);
+        let (create_sql, drop_sql, _copy) = (self.read_string()?, self.read_string()?, self.read_string()?);
         let (schema, _tablespace, _access_method) =
             (self.read_string()?, self.read_string()?, self.read_string()?);
         if minor >= 16 {
@@ -110,7 +110,7 @@ impl TocParser<'_> {
             dependencies.push(id.parse().ok()?);
         }
         let _offset_of_data = self.read_bytes(9)?;
-        Some(TocEntry { id, oid, tag, kind, is_post_data, create, drop, schema, owner, dependencies })
+        Some(TocEntry { id, oid, tag, kind, is_post_data, create_sql, drop_sql, schema, owner, dependencies })
     }
 
     fn read_bytes(&mut self, count: usize) -> Option<&[u8]> {

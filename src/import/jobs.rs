@@ -23,7 +23,7 @@ pub(super) struct Worker<'a> {
 
 /// A worker's handle for advancing the shared progress bar.
 pub(super) struct Progress<'a> {
-    done: &'a AtomicU64,
+    done_weight: &'a AtomicU64,
     /// How far the current work item may still advance the progress bar.
     remaining_weight: u64,
 }
@@ -33,7 +33,7 @@ impl Progress<'_> {
     pub(super) fn advance(&mut self, weight: u64) {
         let step = weight.min(self.remaining_weight);
         self.remaining_weight -= step;
-        self.done.fetch_add(step, Ordering::Relaxed);
+        self.done_weight.fetch_add(step, Ordering::Relaxed);
     }
 }
 
@@ -63,8 +63,10 @@ pub(super) fn run_parallel<I: Sync, T: Send>(
     let (next, done, total) = (AtomicUsize::new(0), AtomicU64::new(0), items.iter().map(&weight).sum());
     let take_items = &|| -> Result<Vec<(usize, T)>> {
         let (source, target) = (Connection::to_source(options)?, Connection::to_target(options)?);
-        let (mut job, mut results) =
-            (Worker { source, target, progress: Progress { done: &done, remaining_weight: 0 } }, Vec::new());
+        let (mut job, mut results) = (
+            Worker { source, target, progress: Progress { done_weight: &done, remaining_weight: 0 } },
+            Vec::new(),
+        );
         job.target.run(&format!("SELECT pg_advisory_lock_shared({JOB_LOCK_KEY})"))?;
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
@@ -80,7 +82,7 @@ pub(super) fn run_parallel<I: Sync, T: Send>(
         for sender in vec![sender; options.jobs.min(items.len())] {
             std::thread::Builder::new()
                 .spawn_scoped(scope, move || sender.send(take_items()).is_ok())
-                .map_err(Error::Threads)?;
+                .map_err(Error::ThreadSpawn)?;
         }
         let outcome: Result<()> = progress::with_progress(label, |report| {
             loop {

@@ -13,7 +13,7 @@ const OBJECTS_PER_COMMIT: usize = 64;
 /// A fingerprint of a large object. It is equal on both servers if the objects are equal.
 #[derive(PartialEq)]
 pub(super) struct LargeObjectFingerprint {
-    properties: String,
+    properties_sql: String,
     /// The digest of each chunk.
     digests: Vec<String>,
 }
@@ -41,7 +41,8 @@ pub(super) fn list(server: &mut Connection) -> Result<LargeObjects> {
                 digests.push(digest);
                 has_more = more;
             }
-            objects.insert(parse_number(&oid)?, LargeObjectFingerprint { properties, digests });
+            objects
+                .insert(parse_number(&oid)?, LargeObjectFingerprint { properties_sql: properties, digests });
         }
         Ok(objects)
     })
@@ -70,7 +71,8 @@ pub(super) fn synchronize(options: &Options, wanted: &LargeObjects) -> Result<bo
                     job.target.run(&format!("SELECT lo_unlink({oid})"))?;
                 }
                 if let Some(object) = wanted.get(oid) {
-                    copy(job, *oid, object).context(format!("could not copy large object {oid}"))?;
+                    copy_large_object(job, *oid, object)
+                        .context(format!("could not copy large object {oid}"))?;
                 }
             }
             job.target.run("COMMIT")
@@ -79,8 +81,8 @@ pub(super) fn synchronize(options: &Options, wanted: &LargeObjects) -> Result<bo
     Ok(!differing.is_empty())
 }
 
-fn copy(job: &mut jobs::Worker<'_>, oid: u32, object: &LargeObjectFingerprint) -> Result<()> {
-    job.target.run(&format!("SELECT lo_create({oid}); {}", object.properties))?;
+fn copy_large_object(job: &mut jobs::Worker<'_>, oid: u32, object: &LargeObjectFingerprint) -> Result<()> {
+    job.target.run(&format!("SELECT lo_create({oid}); {}", object.properties_sql))?;
     for start in (0..object.digests.len()).map(|index| index * CHUNK_BYTES) {
         let [bytes] = match job.source.query_row(&format!("SELECT lo_get({oid}, {start}, {CHUNK_BYTES})")) {
             // The object was unlinked in the meantime, which the next comparison detects.

@@ -53,8 +53,8 @@ pub(super) fn strip_service_roles(
         match &*entry.kind {
             "DEFAULT ACL" if is_theirs => false,
             "ACL" | "DEFAULT ACL" | "DATABASE PROPERTIES" => {
-                entry.create = strip_role_statements(&entry.create, &roles);
-                !entry.create.is_empty()
+                entry.create_sql = strip_role_statements(&entry.create_sql, &roles);
+                !entry.create_sql.is_empty()
             }
             _ => true,
         }

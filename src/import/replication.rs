@@ -38,7 +38,7 @@ pub(super) fn create_subscription_sql(options: &Options, target: &Connection, sl
     let back = if options.is_reversed { ", copy_data = false, synchronous_commit = local" } else { "" };
     format!(
         "CREATE SUBSCRIPTION {slot} CONNECTION {} PUBLICATION {slot}, {slot}_inserts WITH (create_slot = false, enabled = false{role}{back})",
-        quote_literal(&options.subscription.to_text())
+        quote_literal(&options.subscription_connection.to_text())
     )
 }
 
@@ -160,7 +160,7 @@ impl Import<'_> {
 
     /// Makes the subscription's next apply worker use the source database's settings, or clears them if `is_wanted` is
     /// false. Other subscriptions' settings are kept.
-    pub(super) fn configure_worker(&mut self, is_wanted: bool) -> Result<()> {
+    pub(super) fn configure_apply_worker(&mut self, is_wanted: bool) -> Result<()> {
         const SUBSCRIPTION_SETTINGS_GUC: &str = "redoubt.subscription_settings";
         if !self.target.has_subscription_error_reporting()? {
             if is_wanted {
@@ -224,7 +224,7 @@ impl Import<'_> {
     pub(super) fn update_replication(&mut self) -> Result<()> {
         self.unpublish_tables_lacking_identity()?;
         let slot = self.journal.slot_name();
-        let connection = quote_literal(&self.options.subscription.to_text());
+        let connection = quote_literal(&self.options.subscription_connection.to_text());
         if !self
             .target
             .is_true(&format!("subconninfo = {connection} FROM pg_subscription WHERE subname = '{slot}'"))?

@@ -151,7 +151,7 @@ impl Import<'_> {
             Err(error) => return report.lines.push(format!("Not compared: the schemas: {error}")),
         };
         if !self.options.is_reversed {
-            for entry in schema.pending(&self.journal, ..) {
+            for entry in schema.pending_entries(&self.journal, ..) {
                 texts.iter_mut().for_each(|texts| drop(texts.remove(&entry.name)));
             }
         }
@@ -227,7 +227,7 @@ impl Import<'_> {
                 continue;
             }
             let values = [Some(value), present.values.get(name)]
-                .map(|value| value.map(|value| canonical_value(value)));
+                .map(|value| value.map(|value| canonical_setting_value(value)));
             report.compare(
                 "settings",
                 &format!("the server's SETTING {name}"),
@@ -298,8 +298,8 @@ impl Import<'_> {
             }
             let name = format!("the rows of {label} {}", table.name);
             match (
-                table.checksum(&mut self.source),
-                self.target.with_savepoint(|target| table.checksum(target))?,
+                table.compute_checksum(&mut self.source),
+                self.target.with_savepoint(|target| table.compute_checksum(target))?,
             ) {
                 (Ok(old), Ok(new)) => {
                     report.compare(kind, &name, [Some(&old.to_string()), Some(&new.to_string())])
@@ -322,16 +322,16 @@ fn may_be_secret(name: &str) -> bool {
 
 /// Returns the first few lines of `text` that are not in `other`.
 fn lines_only_in(side: &str, text: &str, other: &str) -> String {
-    const MAX_LINES: usize = 4;
+    const MAX_SHOWN_LINES: usize = 4;
     fn lines(text: &str) -> impl Iterator<Item = &str> {
         text.lines().map(|line| line.trim().trim_end_matches(','))
     }
     let shared: BTreeSet<_> = lines(other).collect();
-    let own = lines(text).filter(|line| !shared.contains(line)).take(MAX_LINES);
+    let own = lines(text).filter(|line| !shared.contains(line)).take(MAX_SHOWN_LINES);
     own.flat_map(|line| ["\n  ", side, ": ", line]).collect()
 }
 
-fn canonical_value(value: &str) -> String {
+fn canonical_setting_value(value: &str) -> String {
     match value {
         "GMT" | "Etc/UTC" | "Etc/GMT" => "UTC",
         "POSIX" | "C.UTF-8" | "C.utf8" => "C",

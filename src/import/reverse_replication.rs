@@ -99,7 +99,7 @@ impl<'a> Import<'a> {
         let mut reversed = self.options.reversed();
         // The target database may not exist yet.
         let [database] = self.target.query_row("SELECT current_database()")?;
-        reversed.subscription.set("dbname", &database);
+        reversed.subscription_connection.set("dbname", &database);
         let subscribed = Connection::to_target(&reversed).and_then(|mut postgres| {
             let sql =
                 replication::create_subscription_sql(&reversed, &postgres, &format!("{NAME_PREFIX}check"));
@@ -121,7 +121,7 @@ impl<'a> Import<'a> {
         let mut back = Import::for_reverse_direction(&reversed)?;
         let of_cluster = back.read_cluster_schema(&schema.excluded)?;
         let mut tables = tables::list(&mut back.source, &of_cluster)?;
-        tables.iter_mut().try_for_each(|table| restrict_replication(&mut back.target, table))?;
+        tables.iter_mut().try_for_each(|table| restrict_replicated_changes(&mut back.target, table))?;
         back.unsubscribe()?;
         back.subscribe(&tables)?;
         back.set_subscription_enabled(true)?;
@@ -129,7 +129,11 @@ impl<'a> Import<'a> {
             return Err(format!("could not start reverse replication: {stuck}").into());
         }
         let line = |table: &Table| {
-            Some(format!("In reverse replication, {} {}", table.name, table.replicated_changes.limitation()?))
+            Some(format!(
+                "In reverse replication, {} {}",
+                table.name,
+                table.replicated_changes.describe_limitation()?
+            ))
         };
         Ok(tables.iter().filter_map(line).chain(back.target.query_column(ENCODING_WARNING_SQL)?).collect())
     }
@@ -195,7 +199,7 @@ impl<'a> Import<'a> {
 
 /// For reverse replication, restricts which kinds of change to a table are replicated, if the original PostgreSQL
 /// server could not apply all of them.
-fn restrict_replication(postgres: &mut Connection, table: &mut Table) -> Result<()> {
+fn restrict_replicated_changes(postgres: &mut Connection, table: &mut Table) -> Result<()> {
     let facts = postgres.query_rows(&format!(
         "SELECT {RUNS_USER_CODE_SQL}, relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate),
             row_security_active(oid) OR NOT (SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{{INSERT,UPDATE,DELETE,TRUNCATE}}'::text[]) p)

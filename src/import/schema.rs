@@ -114,14 +114,15 @@ impl Schema {
                 && !journal.contains(RowKind::Excluded, name)
                 && !journal.contains(RowKind::Assumed, name)
         };
-        if let Some(name) = options.exclude.iter().chain(&options.assume).find(is_unknown) {
+        if let Some(name) = options.exclude.iter().chain(&options.assumed_objects).find(is_unknown) {
             return Err(
                 format!("there is no object \"{name}\"; a name looks like \"TABLE public orders\"").into()
             );
         }
         let mut wanted_out = exclusions(options, journal);
-        let is_substituted =
-            |name: &String| options.assume.contains(name) || journal.contains(RowKind::Created, name);
+        let is_substituted = |name: &String| {
+            options.assumed_objects.contains(name) || journal.contains(RowKind::Created, name)
+        };
         let unused_extensions =
             unused_extensions::find_unused(source, target, &all, &wanted_out, is_substituted)?;
         wanted_out.extend(unused_extensions.iter().cloned());
@@ -164,10 +165,10 @@ impl Schema {
     /// Returns the statements that record `--exclude` and `--assume` in the journal.
     pub(super) fn record_options_sql(&self, options: &Options) -> String {
         let excluded = options.exclude.iter().map(|name| journal::insert_sql(RowKind::Excluded, name, ""));
-        let outdated = options.assume.iter().map(|name| {
+        let outdated = options.assumed_objects.iter().map(|name| {
             journal::delete_sql(RowKind::Created, name) + &journal::insert_sql(RowKind::Assumed, name, "")
         });
-        let assumed = self.entries.iter().filter(|entry| options.assume.contains(&entry.name));
+        let assumed = self.entries.iter().filter(|entry| options.assumed_objects.contains(&entry.name));
         excluded.chain(outdated).chain(assumed.map(SchemaEntry::journal_sql)).collect()
     }
 
@@ -192,7 +193,11 @@ impl Schema {
     }
 
     /// Returns the entries of these stages that have not been created yet, in creation order.
-    pub(super) fn pending(&self, journal: &Journal, stages: impl RangeBounds<Stage>) -> Vec<&SchemaEntry> {
+    pub(super) fn pending_entries(
+        &self,
+        journal: &Journal,
+        stages: impl RangeBounds<Stage>,
+    ) -> Vec<&SchemaEntry> {
         let is_due = |entry: &&SchemaEntry| {
             stages.contains(&entry.stage) && !entry.is_created(journal) && !entry.is_too_late_to_copy(journal)
         };
@@ -206,7 +211,7 @@ impl Schema {
         let tables = self.entries.iter().filter(|entry| entry.kind == "TABLE");
         let tables: BTreeMap<i64, u32> = tables.map(|table| (table.id, table.oid)).collect();
         let mut indexes = BTreeMap::<u32, Vec<&SchemaEntry>>::new();
-        for index in self.pending(journal, Stage::Index..=Stage::Index) {
+        for index in self.pending_entries(journal, Stage::Index..=Stage::Index) {
             let table = index.dependencies.iter().find_map(|id| tables.get(id).copied());
             indexes.entry(table.unwrap_or(0)).or_default().push(index);
         }
@@ -231,7 +236,7 @@ impl Schema {
         ))?;
         let late: BTreeSet<u32> = late.iter().map(|oid| parse_number(oid)).collect::<Result<_>>()?;
         let (mut entries, mut postponed) =
-            (self.pending(journal, Stage::Constraint..=Stage::Privilege), BTreeSet::new());
+            (self.pending_entries(journal, Stage::Constraint..=Stage::Privilege), BTreeSet::new());
         entries.retain(|entry| {
             let waits =
                 entry.kind == "FK CONSTRAINT" && late.contains(&entry.oid) || entry.depends_on(&postponed);
@@ -292,7 +297,7 @@ impl SchemaEntry {
         let stage = match kind {
             "ENCODING" | "STDSTRINGS" | "SEARCHPATH" => return None,
             "TABLE ATTACH" => Stage::Attachment,
-            "CHECK CONSTRAINT" | "CONSTRAINT" if dumped.create.trim_end().ends_with(" NOT VALID;") => {
+            "CHECK CONSTRAINT" | "CONSTRAINT" if dumped.create_sql.trim_end().ends_with(" NOT VALID;") => {
                 Stage::Cutover
             }
             "INDEX" | "CONSTRAINT" => Stage::Index,
@@ -305,7 +310,7 @@ impl SchemaEntry {
         };
         let words: Vec<&str> =
             [kind, &dumped.schema, &dumped.tag].into_iter().filter(|word| !word.is_empty()).collect();
-        let (name, create) = (words.join(" "), dumped.create.clone());
+        let (name, create) = (words.join(" "), dumped.create_sql.clone());
         let (mut sql, owned) = match kind {
             "DATABASE" => (String::new(), Some(new_database.clone())),
             "SCHEMA" => (create, Some(format!("SCHEMA {}", quote_remote_name(&dumped.tag)))),
@@ -419,6 +424,6 @@ fn is_global(name: &str) -> bool {
 
 /// Returns the object named in an entry's DROP statement, such as `FUNCTION public.f(integer)`.
 fn object_in_drop_statement(entry: &TocEntry) -> Option<String> {
-    let object = entry.drop.strip_prefix("DROP ")?.trim_end().strip_suffix(';')?;
+    let object = entry.drop_sql.strip_prefix("DROP ")?.trim_end().strip_suffix(';')?;
     Some(object.strip_suffix(" CASCADE").unwrap_or(object).to_owned())
 }

@@ -60,7 +60,7 @@ pub(super) enum ReplicatedChanges {
 impl ReplicatedChanges {
     /// Describes which changes are not replicated, as text that follows the table's name in a message. Returns `None`
     /// if all changes are replicated.
-    pub(super) fn limitation(self) -> Option<String> {
+    pub(super) fn describe_limitation(self) -> Option<String> {
         match self {
             ReplicatedChanges::All => None,
             ReplicatedChanges::Inserts => {
@@ -86,7 +86,7 @@ pub(super) struct Table {
     pub is_extension_config: bool,
     /// The WHERE clause with which an extension's configuration table distinguishes the rows that users added from the
     /// extension's own rows.
-    filter: String,
+    where_clause: String,
     /// The column expressions with which the table's rows are compared between the servers.
     compared_columns: String,
     /// The columns that are copied, which excludes generated columns.
@@ -139,7 +139,7 @@ pub(super) fn read_tables(source: &mut Connection, schema: &Schema, relations: &
                  WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)) THEN 'unique' END
          FROM {relations} ORDER BY 3 DESC, 1"
     ))?;
-    let table = |[oid, name, bytes, filter, columns, copied_columns, class]: [String; 7]| {
+    let table = |[oid, name, bytes, where_clause, columns, copied_columns, class]: [String; 7]| {
         let replicated_changes = match class.as_str() {
             "identity" => ReplicatedChanges::All,
             "configuration" => ReplicatedChanges::Nothing("it belongs to an extension"),
@@ -156,7 +156,7 @@ pub(super) fn read_tables(source: &mut Connection, schema: &Schema, relations: &
             bytes: parse_number(&bytes)?,
             replicated_changes,
             is_extension_config,
-            filter,
+            where_clause,
             compared_columns: padded
                 .as_ref()
                 .map_or(Ok(columns), |padded| padded.unpadded_columns(source, &oid, ""))?,
@@ -232,15 +232,15 @@ impl Import<'_> {
 }
 
 impl Table {
-    pub(super) fn checksum(&self, server: &mut Connection) -> Result<Checksum> {
-        let Table { name, compared_columns, filter, search_path_sql, .. } = self;
+    pub(super) fn compute_checksum(&self, server: &mut Connection) -> Result<Checksum> {
+        let Table { name, compared_columns, where_clause, search_path_sql, .. } = self;
         let digest =
             format!("pg_catalog.sha256(pg_catalog.convert_to(ROW({compared_columns})::text, 'UTF8'))");
         let number_of_row = format!(
             "pg_catalog.textcat('x', pg_catalog.encode(pg_catalog.substr({digest}, 1, 8), 'hex'))::bit(64)::int8"
         );
         let answer = server.query_row(&format!(
-            "{search_path_sql}; SELECT pg_catalog.count(*), pg_catalog.sum({number_of_row}) FROM ONLY {name} {filter};
+            "{search_path_sql}; SELECT pg_catalog.count(*), pg_catalog.sum({number_of_row}) FROM ONLY {name} {where_clause};
              SET LOCAL search_path = ''"
         ));
         let [rows, sum] = answer.context(format!("could not compare {name}"))?;
@@ -263,18 +263,18 @@ impl Table {
         target: &mut Connection,
         environment: &AcceptedSettings,
     ) -> Result<[Checksum; 2]> {
-        let Table { name, filter, search_path_sql, .. } = self;
+        let Table { name, where_clause, search_path_sql, .. } = self;
         source.run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
         let [first] = source.query_row(&format!(
-            "{search_path_sql}; SELECT ARRAY(SELECT ctid FROM ONLY {name} {filter} LIMIT {rows})"
+            "{search_path_sql}; SELECT ARRAY(SELECT ctid FROM ONLY {name} {where_clause} LIMIT {rows})"
         ))?;
         let sample =
-            Table { filter: format!("WHERE ctid = ANY ({})", quote_literal(&first)), ..self.clone() };
+            Table { where_clause: format!("WHERE ctid = ANY ({})", quote_literal(&first)), ..self.clone() };
         environment.with_loading_settings(target, |target| {
-            target.run(&format!("DELETE FROM ONLY {name} {filter}"))?;
+            target.run(&format!("DELETE FROM ONLY {name} {where_clause}"))?;
             sample.transfer_rows(source, target, &mut |_| {})
         })?;
-        let checksums = [sample.checksum(source)?, self.checksum(target)?];
+        let checksums = [sample.compute_checksum(source)?, self.compute_checksum(target)?];
         source.run("COMMIT").map(|()| checksums)
     }
 
@@ -287,12 +287,15 @@ impl Table {
         subscription: Option<&str>,
         environment: &AcceptedSettings,
     ) -> Result<()> {
-        let (Table { name, filter, .. }, Worker { source, target, progress }) = (self, job);
+        let (Table { name, where_clause, .. }, Worker { source, target, progress }) = (self, job);
         let literal = quote_literal(name);
         let is_referenced =
             format!("EXISTS (SELECT FROM pg_constraint WHERE confrelid = {literal}::regclass)");
-        let emptying =
-            if filter.is_empty() && !target.is_true(&is_referenced)? { "TRUNCATE" } else { "DELETE FROM" };
+        let emptying = if where_clause.is_empty() && !target.is_true(&is_referenced)? {
+            "TRUNCATE"
+        } else {
+            "DELETE FROM"
+        };
         let (before, after): (String, String) = target
             .query_rows::<2>(&DISABLE_AND_RESTORE_SQL.replace("$table", &literal))?
             .into_iter()
@@ -301,7 +304,7 @@ impl Table {
         snapshot.begin_transaction(source)?;
         target.run("BEGIN")?;
         environment.with_loading_settings(target, |target| {
-            target.run(&format!("{before} {emptying} ONLY {name} {filter}"))?;
+            target.run(&format!("{before} {emptying} ONLY {name} {where_clause}"))?;
             self.transfer_rows(source, target, &mut |bytes| progress.advance(bytes))?;
             target.run(&after)
         })?;
@@ -324,10 +327,10 @@ impl Table {
         target: &mut Connection,
         advance: &mut dyn FnMut(u64),
     ) -> Result<()> {
-        let Table { name, copied_columns, filter, search_path_sql, .. } = self;
+        let Table { name, copied_columns, where_clause, search_path_sql, .. } = self;
         let list = if copied_columns.is_empty() { String::new() } else { format!("({copied_columns})") };
         source.run(&format!(
-            "{search_path_sql}; COPY (SELECT {copied_columns} FROM ONLY {name} {filter}) TO STDOUT"
+            "{search_path_sql}; COPY (SELECT {copied_columns} FROM ONLY {name} {where_clause}) TO STDOUT"
         ))?;
         target.run(&format!("COPY {name} {list} FROM STDIN"))?;
         let relayed = relay_copy_data(source, target, advance);

@@ -147,11 +147,12 @@ impl Warmer {
         while goes_on {
             goes_on = self.sleep_unless_stopping(SAVE_INTERVAL);
             let stats = self.pool.stats();
-            let changed_pages = stats.pages.abs_diff(saved.0) as u64 + stats.pages_evicted.abs_diff(saved.1);
-            if goes_on && changed_pages <= stats.pages as u64 / SAVE_THRESHOLD_DIVISOR {
+            let changed_pages =
+                stats.cached_pages.abs_diff(saved.0) as u64 + stats.pages_evicted.abs_diff(saved.1);
+            if goes_on && changed_pages <= stats.cached_pages as u64 / SAVE_THRESHOLD_DIVISOR {
                 continue;
             }
-            saved = (stats.pages, stats.pages_evicted);
+            saved = (stats.cached_pages, stats.pages_evicted);
             if let Err(error) = self.save() {
                 tracing::warn!(%error, "the list of cached pages was not saved");
             }

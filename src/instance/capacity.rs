@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const TICKS_PER_S: u32 = 4;
 /// The number of page evictions or queued statements in one tick above which the instance needs more capacity.
-const PRESSURE_THRESHOLD: u64 = 16;
+const SCALE_UP_THRESHOLD: u64 = 16;
 
 /// Starts the thread that scales the capacity, which runs until the result is dropped.
 pub(crate) fn start(
@@ -41,7 +41,7 @@ pub(crate) fn start(
     let (keep, stop) = mpsc::channel();
     let thread =
         std::thread::Builder::new().name("redoubt-capacity".into()).spawn(move || capacity.run(&stop));
-    thread.map(|_| Some(keep)).map_err(Error::Threads)
+    thread.map(|_| Some(keep)).map_err(Error::ThreadSpawn)
 }
 
 struct CapacityScaler {
@@ -58,9 +58,9 @@ impl CapacityScaler {
     fn run(&mut self, stop: &mpsc::Receiver<()>) {
         let (mut dropped, mut ticks, mut has_queued) = (self.pool.stats().pages_evicted, 0, false);
         while stop.recv_timeout(Duration::from_secs(1) / TICKS_PER_S) == Err(RecvTimeoutError::Timeout) {
-            let queues = self.host.take_contended_run_count() > PRESSURE_THRESHOLD;
+            let queues = self.host.take_contended_run_count() > SCALE_UP_THRESHOLD;
             (ticks, has_queued) = (ticks + 1, has_queued || queues);
-            if self.pool.stats().pages_evicted > dropped + PRESSURE_THRESHOLD
+            if self.pool.stats().pages_evicted > dropped + SCALE_UP_THRESHOLD
                 || queues && self.worker_count() < self.cores
             {
                 self.set_units(self.current_units * 2.0);

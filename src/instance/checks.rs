@@ -99,7 +99,7 @@ impl RunningCheck {
             drop(ended.send(outcome.map_err(Error::from)));
         };
         let thread = std::thread::Builder::new().name("redoubt-check".into());
-        thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::Threads)?;
+        thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::ThreadSpawn)?;
         Ok(started)
     }
 

@@ -148,7 +148,7 @@ impl CopyChecker {
         if days > 0 {
             let (copies, period) = (Arc::downgrade(&copies), Duration::from_secs(days * 86_400));
             let thread = std::thread::Builder::new().name("redoubt-scrub".into());
-            thread.spawn(move || scrub::run(&copies, period, &stop)).map_err(Error::Threads)?;
+            thread.spawn(move || scrub::run(&copies, period, &stop)).map_err(Error::ThreadSpawn)?;
         }
         Ok(copies)
     }
@@ -197,7 +197,7 @@ impl CopyChecker {
         let instance = self.instance.upgrade().ok_or_else(stopping_error)?;
         let work = move || redoubt_session::check::page_owners(&instance, &pages).map_err(Error::from);
         let thread = std::thread::Builder::new().name("redoubt-check".into());
-        let thread = thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::Threads)?;
+        let thread = thread.stack_size(redoubt_wire::STACK_BYTES).spawn(work).map_err(Error::ThreadSpawn)?;
         thread.join().unwrap_or_else(|_| Err("reading the catalogs failed; see the server's log".into()))
     }
 }
@@ -212,7 +212,7 @@ fn update_damage_record(covered: &[Range<u64>], differing: &[u64]) -> Result<()>
     if let Some(page) = differing.iter().find(|page| !known.contains(**page)) {
         tracing::error!(target: "event::repair", page, "the storage nodes' copies of a page differ; see redoubt ctl repair");
     }
-    damage::update(|list: &mut Vec<Damage>| {
+    damage::update_record(|list: &mut Vec<Damage>| {
         DifferingPages::update_entry(list, |pages| {
             covered.iter().for_each(|range| pages.remove(range));
             differing.iter().for_each(|page| pages.insert(*page));

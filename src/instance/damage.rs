@@ -41,14 +41,16 @@ pub(super) fn start(dir: &Path) -> Result<()> {
             ..Damage::default()
         });
     });
-    let watcher =
-        thread::Builder::new().name("redoubt-damage".into()).spawn(run_watcher).map_err(Error::Threads)?;
+    let watcher = thread::Builder::new()
+        .name("redoubt-damage".into())
+        .spawn(run_watcher)
+        .map_err(Error::ThreadSpawn)?;
     WATCHER_THREAD.get_or_init(|| watcher.thread().clone());
     Ok(())
 }
 
 /// Wraps an engine's volume so that every read of a lost page is recorded as damage, whoever issues it.
-pub(crate) fn watch_reads(volume: Arc<dyn PageVolume>) -> Arc<dyn PageVolume> {
+pub(crate) fn with_damage_recording(volume: Arc<dyn PageVolume>) -> Arc<dyn PageVolume> {
     *WATCHED_VOLUME.lock() = Some(Arc::downgrade(&volume));
     Arc::new(WatchedVolume(volume))
 }
@@ -65,7 +67,7 @@ pub(crate) fn differing_pages() -> DifferingPages {
 
 /// Returns the damage that is known when a check starts. The check can mark only this damage as resolved.
 pub(super) fn damage_before_check() -> Vec<Damage> {
-    let _reported_by_the_watcher = update(|_| ());
+    let _reported_by_the_watcher = update_record(|_| ());
     unresolved_damage()
 }
 
@@ -78,7 +80,9 @@ pub(super) fn update_after_check(
     report: &Report,
 ) {
     let change = |list: &mut Vec<Damage>| {
-        list.retain(|damage| !(before.contains(damage) && is_covered(damage, request, visited, report)));
+        list.retain(|damage| {
+            !(before.contains(damage) && is_covered_by_check(damage, request, visited, report))
+        });
         for Finding { database, table, kind, name, .. } in &report.damaged {
             let object = name.as_ref().map_or_else(|| kind.clone(), |name| format!("{kind} {name}"));
             let problem =
@@ -87,13 +91,18 @@ pub(super) fn update_after_check(
                 .add_if_absent(list);
         }
     };
-    if let Err(error) = update(change) {
+    if let Err(error) = update_record(change) {
         tracing::warn!(%error, "could not record the result of the check for redoubt status");
     }
 }
 
 /// Returns whether the check would have reported this damage if it were still present.
-fn is_covered(damage: &Damage, request: &Request, visited: &[(String, String)], report: &Report) -> bool {
+fn is_covered_by_check(
+    damage: &Damage,
+    request: &Request,
+    visited: &[(String, String)],
+    report: &Report,
+) -> bool {
     if damage.copies.is_some() {
         return false;
     }
@@ -126,7 +135,7 @@ fn record_damage(damage: impl FnOnce() -> Damage) {
 }
 
 /// Saves the damage that this instance has encountered, then applies `change` to the record.
-pub(super) fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
+pub(super) fn update_record(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
     let record = DAMAGE_RECORD.lock();
     let Some(record) = record.as_ref() else { return Ok(()) };
     let add = |list: &mut Vec<Damage>, entries: &[Damage]| {
@@ -149,8 +158,9 @@ pub(super) fn update(change: impl Fn(&mut Vec<Damage>)) -> Result<()> {
 fn run_watcher() {
     let (mut readable, mut was_failing) = (Vec::new(), false);
     for round in 0.. {
-        let updated =
-            update(|list| list.retain(|damage| damage.page.is_none_or(|page| !readable.contains(&page))));
+        let updated = update_record(|list| {
+            list.retain(|damage| damage.page.is_none_or(|page| !readable.contains(&page)))
+        });
         let is_failing = updated.is_err() && !UNSAVED_DAMAGE.lock().is_empty();
         if let Err(error) = &updated
             && is_failing
@@ -280,7 +290,8 @@ mod tests {
             };
             let report = Report { unchecked: Vec::from_iter(unchecked.map(finding)), ..Report::default() };
             let visited = [(database.to_owned(), table.to_owned())];
-            let covered = entries.each_ref().map(|damage| is_covered(damage, &request, &visited, &report));
+            let covered =
+                entries.each_ref().map(|damage| is_covered_by_check(damage, &request, &visited, &report));
             assert_eq!(covered, expect, "{database} {table} {unchecked:?}");
         };
         check("", "", None, [true, true, true]);

@@ -38,7 +38,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 /// Performs the dry run's checks, in the child process.
-pub(crate) fn check(start: &ServerOptions, own_ports: &[u16]) -> Result<()> {
+pub(crate) fn run_checks(start: &ServerOptions, own_ports: &[u16]) -> Result<()> {
     let (settings, _) =
         settings::load(&ServerOptions { segment_pages: None, ..start.clone() }, &DirectoryState::HasCluster)?;
     settings::shard_options(&settings)?;

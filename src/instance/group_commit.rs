@@ -31,10 +31,10 @@ struct GroupState {
     waiting_commits: u32,
     /// A moving average of the number of waiting commits, sampled whenever a commit arrives and including that commit.
     average_waiting: f32,
-    /// The sequence number of the commit group that is currently filling. `current_size` and `highest_lsn` describe
-    /// that group.
+    /// The sequence number of the commit group that is currently filling. `current_group_size` and `highest_lsn`
+    /// describe that group.
     current_group_id: u64,
-    current_size: u32,
+    current_group_size: u32,
     highest_lsn: Lsn,
 }
 
@@ -43,15 +43,16 @@ impl GroupState {
     fn add_commit(&mut self, lsn: Lsn) -> bool {
         self.waiting_commits += 1;
         self.average_waiting += (self.waiting_commits as f32 - self.average_waiting) * MOVING_AVERAGE_WEIGHT;
-        (self.current_size, self.highest_lsn) = (self.current_size + 1, self.highest_lsn.max(lsn));
-        self.current_size >= self.average_waiting as u32
+        (self.current_group_size, self.highest_lsn) =
+            (self.current_group_size + 1, self.highest_lsn.max(lsn));
+        self.current_group_size >= self.average_waiting as u32
     }
 
     /// Closes a commit group, unless it is already closed. Returns the LSN up to which the log must be sent to make the
     /// group's commits durable.
     fn close_group(&mut self, group: u64) -> Option<Lsn> {
         (group == self.current_group_id).then(|| {
-            (self.current_group_id, self.current_size) = (group + 1, 0);
+            (self.current_group_id, self.current_group_size) = (group + 1, 0);
             self.highest_lsn
         })
     }
@@ -61,7 +62,7 @@ impl GroupState {
 /// be left with no commit to run its timer.
 struct WaitingCommit<'a> {
     commits: &'a GroupCommit,
-    group: u64,
+    group_id: u64,
 }
 
 impl WaitingCommit<'_> {
@@ -70,7 +71,7 @@ impl WaitingCommit<'_> {
     }
 
     fn close_group_locked(&self, mut groups: MutexGuard<'_, GroupState>) {
-        let highest = groups.close_group(self.group);
+        let highest = groups.close_group(self.group_id);
         drop(groups);
         highest.into_iter().for_each(|lsn| self.commits.volume.send_up_to(lsn));
     }
@@ -99,8 +100,8 @@ impl GroupCommit {
             let mut groups = self.lock_state();
             (
                 groups.add_commit(lsn),
-                groups.current_size == 1,
-                WaitingCommit { commits: self, group: groups.current_group_id },
+                groups.current_group_size == 1,
+                WaitingCommit { commits: self, group_id: groups.current_group_id },
             )
         };
         if is_full && redoubt_wire::is_only_active_connection() {
@@ -140,7 +141,7 @@ mod tests {
     fn fill_group(groups: &mut GroupState, flushing: u32) -> u32 {
         groups.waiting_commits = flushing;
         while !groups.add_commit(groups.highest_lsn.next()) {}
-        let (group, size) = (groups.current_group_id, groups.current_size);
+        let (group, size) = (groups.current_group_id, groups.current_group_size);
         assert_eq!([groups.close_group(group), groups.close_group(group)], [Some(groups.highest_lsn), None]);
         size
     }

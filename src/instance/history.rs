@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::instance::events;
 use pages::VolumePages;
 use redoubt_access::Engine;
-use redoubt_buffer::{EVENTS_NODE, HISTORY_NODE};
+use redoubt_buffer::{EVENT_LOG_NODE, HISTORY_NODE};
 use redoubt_client::Volume;
 use redoubt_console::history::{
     EventKind, EventLevel, EventLog, HistoryUpdate, LastWriter, LoadHistory, PROPAGATION_DELAY_S, now_s,
@@ -60,12 +60,12 @@ struct HistoryPersister {
     directory: PathBuf,
     connect_to_writer: ConnectToWriterFn,
     /// The writer's last response when this reader exchanged console history with it.
-    last_response: HistoryUpdate,
+    last_writer_response: HistoryUpdate,
     /// When the history was last saved. Set once this instance is the writer.
     last_saved_at: Option<Instant>,
-    is_failing: bool,
+    is_save_failing: bool,
     /// Whether this instance started as a reader.
-    was_reader: bool,
+    started_as_reader: bool,
     /// Whether this instance has checked if the previous writer crashed. This keeps a retried save from reporting the
     /// crash twice.
     has_checked_previous_writer: bool,
@@ -79,7 +79,7 @@ struct HistoryPersister {
 pub(crate) fn record_new_branch(engine: &Arc<Engine>) {
     let message = "first start after a clone, a restore, a backtrack or a standby's promotion";
     events::record(EventKind::Backup, EventLevel::Info, message, "");
-    let log = EventLog::new(Arc::default(), Box::new(VolumePages::new(engine, EVENTS_NODE)));
+    let log = EventLog::new(Arc::default(), Box::new(VolumePages::new(engine, EVENT_LOG_NODE)));
     let outcome = log.last_writer().and_then(|last| match last {
         Some(last) if !last.has_stopped => log.set_last_writer(&LastWriter { has_stopped: true, ..last }),
         _ => Ok(()),
@@ -100,7 +100,7 @@ impl HistoryRecording {
         let instance_name = recorder::instance_name(instance, directory);
         events::RECENT_EVENTS.set_instance(&instance_name);
         let log =
-            EventLog::new(events::RECENT_EVENTS.clone(), Box::new(VolumePages::new(engine, EVENTS_NODE)));
+            EventLog::new(events::RECENT_EVENTS.clone(), Box::new(VolumePages::new(engine, EVENT_LOG_NODE)));
         let history = Arc::new(LoadHistory::new(Box::new(VolumePages::new(engine, HISTORY_NODE)), log));
         instance.start_sampling(Some(recorder::start(
             instance,
@@ -115,10 +115,10 @@ impl HistoryRecording {
             instance_name,
             directory: directory.into(),
             connect_to_writer,
-            last_response: HistoryUpdate::default(),
+            last_writer_response: HistoryUpdate::default(),
             last_saved_at: None,
-            is_failing: false,
-            was_reader: false,
+            is_save_failing: false,
+            started_as_reader: false,
             has_checked_previous_writer: false,
             is_recorded_as_writer: false,
         };
@@ -129,8 +129,8 @@ impl HistoryRecording {
     /// must already have become the writer or a reader.
     pub(crate) fn start_persisting(self, volume: &Arc<OnceLock<Volume>>) -> HistoryThreads {
         let (mut keeper, (stop, stopping)) = (self.persister, mpsc::channel());
-        keeper.was_reader = volume.get().is_none();
-        let message = if keeper.was_reader { "started as a reader" } else { "started as the writer" };
+        keeper.started_as_reader = volume.get().is_none();
+        let message = if keeper.started_as_reader { "started as a reader" } else { "started as the writer" };
         let version = format!("version={}", crate::program::version());
         events::record(EventKind::Restart, EventLevel::Info, message, &version);
         let _watcher = watcher::start(keeper.instance.clone(), Arc::clone(volume))
@@ -172,7 +172,7 @@ impl HistoryPersister {
         let Some(instance) = self.instance.upgrade() else { return };
         if instance.settings().bool(Parameter::InHotStandby) {
             // Ignore failures: there may be no writer, or one without a console or of an earlier release.
-            let _tried_again = self.exchange_with_writer();
+            let _tried_again = self.exchange_history_with_writer();
             return;
         }
         if self.last_saved_at.is_none() && instance.cluster().is_some() {
@@ -184,7 +184,7 @@ impl HistoryPersister {
         }
         // After a failure, saving events also waits for the next interval.
         let mut outcome =
-            if !self.is_failing || is_due || is_last { self.save_events(is_last) } else { Ok(false) };
+            if !self.is_save_failing || is_due || is_last { self.save_events(is_last) } else { Ok(false) };
         if is_due || is_last {
             let before_s = if is_last { now_s() + 1 } else { now_s().saturating_sub(PROPAGATION_DELAY_S) };
             outcome = self.history.save(before_s).and(outcome).map(|_| true);
@@ -194,10 +194,10 @@ impl HistoryPersister {
             return;
         }
         instance.request_flush(redoubt_buffer::last_appended_lsn());
-        if let (Err(error), false) = (&outcome, self.is_failing) {
+        if let (Err(error), false) = (&outcome, self.is_save_failing) {
             tracing::warn!(error = error.message(), "the console's history was not saved");
         }
-        self.is_failing = outcome.is_err();
+        self.is_save_failing = outcome.is_err();
     }
 
     /// Saves new events to the volume, and returns whether anything was written. If the previous writer crashed, this
@@ -207,7 +207,7 @@ impl HistoryPersister {
         let previous = if self.has_checked_previous_writer { None } else { log.last_writer()? };
         self.has_checked_previous_writer = true;
         if let Some(before) = previous.filter(|before| !before.has_stopped) {
-            let is_failover = self.was_reader || before.instance != self.instance_name;
+            let is_failover = self.started_as_reader || before.instance != self.instance_name;
             events::record(
                 if is_failover { EventKind::Failover } else { EventKind::Restart },
                 EventLevel::Warning,
@@ -219,15 +219,15 @@ impl HistoryPersister {
             log.set_last_writer(&LastWriter { instance: self.instance_name.clone(), has_stopped: is_last })?;
             self.is_recorded_as_writer = true;
         }
-        Ok(log.save()? || is_first || is_last)
+        Ok(log.save_unsaved()? || is_first || is_last)
     }
 
-    fn exchange_with_writer(&mut self) -> Result<()> {
+    fn exchange_history_with_writer(&mut self) -> Result<()> {
         let writer = (self.connect_to_writer)(&self.directory, HISTORY_SOCKET)?;
         writer.set_write_timeout(Some(EXCHANGE_TIMEOUT))?;
-        self.last_response = RequestConnection::from(writer)
-            .request(&self.history.build_update(&self.last_response), Some(EXCHANGE_TIMEOUT))?;
-        self.history.merge_update(&self.last_response, now_s());
+        self.last_writer_response = RequestConnection::from(writer)
+            .request(&self.history.build_update(&self.last_writer_response), Some(EXCHANGE_TIMEOUT))?;
+        self.history.merge_update(&self.last_writer_response, now_s());
         Ok(())
     }
 

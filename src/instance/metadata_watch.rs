@@ -30,5 +30,5 @@ pub(super) fn start(directory: &Path) -> Result<()> {
         .name("redoubt-metadata".into())
         .spawn::<_, ()>(watch)
         .map(drop)
-        .map_err(Error::Threads)
+        .map_err(Error::ThreadSpawn)
 }

@@ -36,21 +36,21 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The Prometheus metrics recorder, and the listener on which the metrics are scraped.
 pub(crate) struct MetricsServer {
-    handle: PrometheusHandle,
+    prometheus: PrometheusHandle,
     listener: TcpListener,
-    services: AdminCallbacks,
+    admin_callbacks: AdminCallbacks,
 }
 
 /// The objects that are queried on each scrape or probe.
 struct MetricSources {
-    handle: PrometheusHandle,
+    prometheus: PrometheusHandle,
     volume: Arc<OnceLock<Volume>>,
     read_only_volume: Option<Arc<ReadOnlyVolume>>,
-    nodes: Option<Vec<ShardHandle>>,
+    embedded_shards: Option<Vec<ShardHandle>>,
     engine: Arc<Engine>,
     instance: Arc<Instance>,
     is_stopping: AtomicBool,
-    services: AdminCallbacks,
+    admin_callbacks: AdminCallbacks,
 }
 
 impl MetricsServer {
@@ -58,7 +58,7 @@ impl MetricsServer {
     pub(crate) async fn bind(
         address: &str,
         port_offset: u16,
-        services: AdminCallbacks,
+        admin_callbacks: AdminCallbacks,
     ) -> Result<MetricsServer> {
         let mut address: SocketAddr = address
             .parse()
@@ -66,7 +66,7 @@ impl MetricsServer {
         address.set_port(address.port().saturating_add(port_offset));
         let listener =
             TcpListener::bind(address).await.context(format!("could not listen for metrics on {address}"))?;
-        let handle = PrometheusBuilder::new()
+        let prometheus = PrometheusBuilder::new()
             .set_buckets_for_metric(
                 Matcher::Full("redoubt_commit_wait_seconds".into()),
                 &COMMIT_WAIT_BUCKETS_S,
@@ -74,7 +74,7 @@ impl MetricsServer {
             .and_then(PrometheusBuilder::install_recorder)
             .map_err(|error| Error::Rejected(format!("metrics: {error}")))?;
         list::register_descriptions();
-        Ok(MetricsServer { handle, listener, services })
+        Ok(MetricsServer { prometheus, listener, admin_callbacks })
     }
 
     /// Serves requests until the runtime shuts down.
@@ -82,12 +82,12 @@ impl MetricsServer {
         self,
         volume: Arc<OnceLock<Volume>>,
         read_only_volume: Option<Arc<ReadOnlyVolume>>,
-        nodes: Option<Vec<ShardHandle>>,
+        embedded_shards: Option<Vec<ShardHandle>>,
         engine: Arc<Engine>,
         instance: Arc<Instance>,
     ) -> ReadinessGuard {
-        let MetricsServer { handle, listener, services } = self;
-        let upkeep = handle.clone();
+        let MetricsServer { prometheus, listener, admin_callbacks } = self;
+        let upkeep = prometheus.clone();
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(UPKEEP_INTERVAL).await;
@@ -96,14 +96,14 @@ impl MetricsServer {
         });
         let is_stopping = AtomicBool::new(false);
         let sources = Arc::new(MetricSources {
-            handle,
+            prometheus,
             volume,
             read_only_volume,
-            nodes,
+            embedded_shards,
             engine,
             instance,
             is_stopping,
-            services,
+            admin_callbacks,
         });
         let served = sources.clone();
         tokio::spawn(async move {
@@ -184,7 +184,7 @@ impl MetricSources {
     fn probe(&self, probe: Probe) -> (StatusCode, String) {
         let status =
             InstanceStatus::collect(&self.instance, self.volume.get(), self.read_only_volume.as_deref());
-        let answer = (self.services.evaluate_probe)(&status, probe);
+        let answer = (self.admin_callbacks.evaluate_probe)(&status, probe);
         let text = match (probe, answer) {
             (Probe::Ready, Ok(())) => "ready".into(),
             (Probe::Ready, Err(obstacle)) => obstacle.to_string(),
@@ -202,10 +202,10 @@ impl MetricSources {
         counter!("redoubt_buffer_hits_total").absolute(pool.hits);
         counter!("redoubt_page_reads_total").absolute(pool.pages_fetched);
         counter!("redoubt_page_read_round_trips_total").absolute(pool.round_trips);
-        gauge!("redoubt_buffer_pages").set(pool.pages as f64);
+        gauge!("redoubt_buffer_pages").set(pool.cached_pages as f64);
         counter!("redoubt_file_cache_hits_total").absolute(pool.file_cache_hits);
         gauge!("redoubt_file_cache_pages").set(pool.file_cache_pages as f64);
-        if let Some(shards) = &self.nodes {
+        if let Some(shards) = &self.embedded_shards {
             let nodes: ShardCounters = shards.iter().map(ShardHandle::counters).sum();
             counter!("redoubt_log_writes_total").absolute(nodes.log_writes);
             gauge!("redoubt_log_chunks").set(nodes.chunks_in_use as f64);
@@ -236,7 +236,7 @@ impl MetricSources {
             gauge!("redoubt_write_failures_tolerated").set(writes);
             gauge!("redoubt_data_failures_tolerated").set(data);
         }
-        let Some(status) = self.volume.get().map(Volume::status) else { return self.handle.render() };
+        let Some(status) = self.volume.get().map(Volume::status) else { return self.prometheus.render() };
         counter!("redoubt_redo_bytes_total").absolute(status.redo_bytes);
         counter!("redoubt_hedged_reads_total").absolute(status.hedged_reads);
         counter!("redoubt_damaged_reads_total").absolute(status.damaged_reads);
@@ -256,7 +256,7 @@ impl MetricSources {
                 gauge!("redoubt_segment_ready", &labels).set(if segment.view.is_ready { 1.0 } else { 0.0 });
             }
         }
-        (self.services.update_metrics)();
-        self.handle.render()
+        (self.admin_callbacks.update_metrics)();
+        self.prometheus.render()
     }
 }

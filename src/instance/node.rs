@@ -56,7 +56,7 @@ pub(crate) fn start(
         Arc::clone(&endpoints) as _,
     )
     .context(&name)?;
-    let plan = ShardsConfig { nodes: vec![node], executor_count, is_pinned: is_alone, options };
+    let plan = ShardsConfig { nodes: vec![node], executor_count, pins_threads_to_cores: is_alone, options };
     let mut connect =
         |shard| Ok(Box::new(server.add_shard(shard).map_err(std::io::Error::other)?) as ConnectOutbound);
     let shards = Shards::start_on_disk(&storage, &plan, &mut connect, exit_on_failure).context(&name)?;

@@ -52,7 +52,7 @@ pub(crate) fn start(
         reloader.load(instance, SyncScope::PublishEdits);
         let (instance, thread) =
             (instance.clone(), std::thread::Builder::new().name("redoubt-config".into()));
-        thread.spawn(move || reloader.poll_for_reloads(&instance, &stopped)).map_err(Error::Threads)?;
+        thread.spawn(move || reloader.poll_for_reloads(&instance, &stopped)).map_err(Error::ThreadSpawn)?;
     }
     Ok(running)
 }

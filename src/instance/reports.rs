@@ -108,7 +108,7 @@ pub(crate) struct GroupStatus {
     pub(crate) pgcl: u64,
     pub(crate) tail: u64,
     pub(crate) membership_epoch: u64,
-    pub(crate) change: Option<ChangeStatus>,
+    pub(crate) change: Option<MembershipChangeStatus>,
     pub(crate) tolerates: Option<FaultTolerance>,
     pub(crate) segments: Vec<SegmentStatus>,
 }
@@ -116,7 +116,7 @@ pub(crate) struct GroupStatus {
 /// A membership change of a protection group that is in progress.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ChangeStatus {
+pub(crate) struct MembershipChangeStatus {
     pub(crate) leaving: u64,
     pub(crate) joining: u64,
     pub(crate) join_point: u64,
@@ -220,7 +220,7 @@ impl WriterStatus {
                 full: segment.is_full,
                 failed: segment.failure_reason.clone(),
             });
-            let change = group.change.map(|change| ChangeStatus {
+            let change = group.change.map(|change| MembershipChangeStatus {
                 leaving: change.leaving_segment.get(),
                 joining: change.joining_segment.get(),
                 join_point: change.join_lsn.get(),

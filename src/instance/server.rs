@@ -66,7 +66,7 @@ pub(crate) struct BoundServer {
     listeners: Listeners,
     metrics: Option<MetricsServer>,
     web_ports: web::WebPorts,
-    services: AdminCallbacks,
+    admin_callbacks: AdminCallbacks,
     /// The runtime for accepting connections, signals and metrics. Connections run on separate threads, which the
     /// listeners provide.
     runtime: Runtime,
@@ -94,7 +94,7 @@ impl BoundServer {
         found: &DirectoryState,
         name: &str,
         metrics_offset: u16,
-        services: AdminCallbacks,
+        admin_callbacks: AdminCallbacks,
     ) -> Result<Self> {
         let started = Instant::now();
         SharedConfig::open(start)?.synchronise(SyncScope::PublishEdits)?;
@@ -112,18 +112,20 @@ impl BoundServer {
             .thread_stack_size(redoubt_wire::STACK_BYTES)
             .enable_all()
             .build()
-            .map_err(Error::Threads)?;
+            .map_err(Error::ThreadSpawn)?;
         let mut listeners = runtime.block_on(bind_listeners(&settings))?;
         let web_ports =
             runtime.block_on(async { web::WebPorts::bind(&mut listeners, &settings, metrics_offset) })?;
         let metrics = match settings.text(Parameter::MetricsAddress) {
             "" => None,
-            address => Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, services))?),
+            address => {
+                Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, admin_callbacks))?)
+            }
         };
         metadata_watch::start(&start.directory)?;
         super::damage::start(&start.directory)?;
         let authenticator = AuthManager::new(rules, settings.int(Parameter::MaxConnections) as usize);
-        Ok(Self { settings, started, authenticator, listeners, metrics, web_ports, services, runtime })
+        Ok(Self { settings, started, authenticator, listeners, metrics, web_ports, admin_callbacks, runtime })
     }
 
     /// Builds a server that runs sessions on an engine.
@@ -145,25 +147,31 @@ impl BoundServer {
         }
         redoubt_functions::memory::set_machine_limit(settings::max_memory_bytes(start));
         engine.pool().set_checks_redo(is_redo_check_enabled(&self.settings));
-        let _caches = caches::start(engine.pool(), caches, &self.settings).map_err(Error::Threads)?;
+        let _caches = caches::start(engine.pool(), caches, &self.settings).map_err(Error::ThreadSpawn)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
         instance.open_log_files()?;
         let recording = if self.web_ports.has_console() {
-            HistoryRecording::start(&instance, engine, &start.directory, self.services.connect_to_writer)
-                .map(Some)
+            HistoryRecording::start(
+                &instance,
+                engine,
+                &start.directory,
+                self.admin_callbacks.connect_to_writer,
+            )
+            .map(Some)
         } else {
             instance.start_sampling(None).map(|()| None)
         };
-        let history_recording = recording.map_err(Error::Threads)?;
+        let history_recording = recording.map_err(Error::ThreadSpawn)?;
         let history = history_recording.as_ref().map(|recording| recording.history.clone());
-        instance.start_column_cache_refresh().map_err(Error::Threads)?;
+        instance.start_column_cache_refresh().map_err(Error::ThreadSpawn)?;
         let _reload_thread_guard = reload::start(start, &instance, &self.authenticator)?;
         let directory = start.directory.clone();
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
         instance.set_configuration_reader(move || settings::describe_files(&directory, &ident_file));
         let mut host = self.listeners.create_host(instance.clone(), self.authenticator.clone());
-        self.runtime
-            .block_on(async { self.web_ports.serve(&mut host, &start.directory, self.services, history) });
+        self.runtime.block_on(async {
+            self.web_ports.serve(&mut host, &start.directory, self.admin_callbacks, history)
+        });
         let _capacity_thread_guard = capacity::start(engine.pool(), &host, &self.settings)?;
         Ok(Server {
             read_only_volume: None,
@@ -306,7 +314,8 @@ pub(crate) fn open_engine(volume: &Volume, settings: &Settings) -> Result<Arc<En
     getrandom::fill(&mut bytes).context("could not generate random numbers")?;
     let pages = settings.int(Parameter::SharedBuffers) as usize;
     let volume: Arc<dyn PageVolume> = Arc::new(volume.clone());
-    let engine = Engine::open(super::damage::watch_reads(volume), pages, u64::from_le_bytes(bytes))?;
+    let engine =
+        Engine::open(super::damage::with_damage_recording(volume), pages, u64::from_le_bytes(bytes))?;
     engine.pool().set_checks_redo(is_redo_check_enabled(settings));
     Ok(engine)
 }

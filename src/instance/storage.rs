@@ -46,7 +46,7 @@ pub(crate) fn open_embedded(
     let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
     let volume = directory::volume_dir(dir);
     let lock = (*found != DirectoryState::HasCluster)
-        .then(|| directory::begin_for_server(start, Mode::Embedded))
+        .then(|| directory::begin_server_initialization(start, Mode::Embedded))
         .transpose()?;
     if *found == DirectoryState::HasCluster {
         let _stopped = directory::lock(dir, &volume)?;
@@ -64,7 +64,7 @@ pub(crate) fn open_embedded(
     // From here on, the volume's own lock keeps other processes out.
     drop(lock);
     tracing::info!(shards = options.shard_count, %device, "storage nodes are open");
-    let zones = EmbeddedCluster::nodes(volume.status().copies)
+    let zones = EmbeddedCluster::nodes_with_zones(volume.status().copies)
         .map(|(node, zone)| (node, char::from(b'a' + zone.get())))
         .collect();
     let embedded_shards = Some(cluster.shards());
@@ -99,7 +99,7 @@ impl NodeConnections {
     pub(crate) fn for_server(self, owned: bool, read_lease: Duration) -> Result<Self> {
         if owned {
             let receiver = self.receiver.clone();
-            crate::signals::on_stdin_closed(move || receiver.cancel_open()).map_err(Error::Threads)?;
+            crate::signals::on_stdin_closed(move || receiver.cancel_open()).map_err(Error::ThreadSpawn)?;
         }
         Ok(Self { early_read_lease: Some(read_lease), ..self })
     }
@@ -117,7 +117,7 @@ impl NodeConnections {
                 .filter(|node| !registry.never_added.contains(&node.id))
                 .map(|node| (node.node_id(), node.protocol_zone()))
                 .collect();
-            volume.set_spares(joined, (after_s > 0).then(|| Duration::from_secs(after_s)));
+            volume.set_joined_nodes(joined, (after_s > 0).then(|| Duration::from_secs(after_s)));
             Ok(())
         }
     }

@@ -18,7 +18,7 @@ pub(super) fn wait_for_metadata(
     directory: &Path,
     part: MemberKind,
 ) -> Result<Option<Machine>> {
-    retry(
+    retry_transient_errors(
         "the metadata store and the member's address",
         |error| matches!(error, Error::Metadata(MetadataError::Failed(_)) | Error::UnresolvedHost(_)),
         || {
@@ -32,19 +32,23 @@ pub(super) fn wait_for_metadata(
 
 /// Fetches the data that an instance of a clone shares with its parent, retrying until the parent's archive responds.
 pub(super) fn wait_for_origin(cluster: &Cluster) -> Result<()> {
-    retry(
+    retry_transient_errors(
         "the clone's origin",
         |error| error.class() == ErrorClass::Unavailable,
-        || multi_machine::fetch_origin(cluster),
+        || multi_machine::fetch_clone_origin(cluster),
     )
 }
 
 /// Opens a volume, retrying until enough of its storage nodes are running.
 pub(super) fn wait_for_nodes<T>(open: impl FnMut() -> Result<T>) -> Result<T> {
-    retry("the storage nodes", |error| matches!(error, Error::Open(OpenError::Unavailable(_))), open)
+    retry_transient_errors(
+        "the storage nodes",
+        |error| matches!(error, Error::Open(OpenError::Unavailable(_))),
+        open,
+    )
 }
 
-fn retry<T>(
+fn retry_transient_errors<T>(
     awaited: &str,
     may_pass: fn(&Error) -> bool,
     mut attempt: impl FnMut() -> Result<T>,

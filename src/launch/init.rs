@@ -15,7 +15,7 @@ pub(super) fn run_as_init_if_pid_1() -> Result<()> {
         return Ok(());
     }
     let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Threads)?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::ThreadSpawn)?;
     std::process::exit(runtime.block_on(supervise())?)
 }
 

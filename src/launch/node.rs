@@ -32,7 +32,7 @@ pub(crate) struct Options {
 /// Runs a storage node until it is signalled to stop.
 pub(crate) fn run(options: &Options) -> Result<()> {
     super::init::run_as_init_if_pid_1()?;
-    signals::allow_stop_while_starting();
+    signals::exit_on_stop_during_startup();
     // Resolve the path now, because the binary may be replaced later.
     program::binary_path()?;
     let machine = super::dependencies::wait_for_metadata(
@@ -40,7 +40,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         &options.directory,
         MemberKind::Node { zone: options.zone },
     )?;
-    directory::examine(&options.directory, directory::Mode::Processes)?;
+    directory::detect_state(&options.directory, directory::Mode::Processes)?;
     let cluster = Cluster::read(&options.directory)?;
     let id = match (machine, options.id) {
         (Some(machine), Some(id)) if id != machine.id => {

@@ -57,7 +57,7 @@ pub(crate) fn run(server_options: &ServerOptions, has_other_machines: bool) -> R
     if has_other_machines {
         reservation = reservation_watch::wait_for_release_and_watch(&server_options.directory, reservation)?;
     }
-    let found = directory::examine(&server_options.directory, Mode::Processes)?;
+    let found = directory::detect_state(&server_options.directory, Mode::Processes)?;
     let settings = kept.as_ref().map_or_else(
         || server::check_start(server_options, &found),
         |kept| kept.load_settings(server_options),
@@ -92,7 +92,7 @@ pub(crate) fn run(server_options: &ServerOptions, has_other_machines: bool) -> R
         is_new_cluster: found != DirectoryState::HasCluster,
         router: router.context("could not start the router")?,
     };
-    let stop = signals::watch_for_stop().map_err(Error::Threads)?;
+    let stop = signals::watch_for_stop().map_err(Error::ThreadSpawn)?;
     let started = match kept {
         Some(kept) => members.restore_saved_state(kept, &mut files),
         None => members.spawn_all(),
@@ -116,7 +116,7 @@ fn lock_and_initialize(start: &ServerOptions, found: &DirectoryState) -> Result<
     let lock = match found {
         DirectoryState::HasCluster => directory::lock(directory, directory)?,
         DirectoryState::Empty | DirectoryState::Unfinished => {
-            directory::begin_for_server(start, Mode::Processes)?
+            directory::begin_server_initialization(start, Mode::Processes)?
         }
     };
     let cluster = match found {
@@ -222,7 +222,7 @@ impl Supervisor<'_> {
                         if status.success() && !self.was_writer_ready =>
                     {
                         // Without a volume, no other instance could serve.
-                        if directory::examine(&self.server_options.directory, Mode::Processes)?
+                        if directory::detect_state(&self.server_options.directory, Mode::Processes)?
                             != DirectoryState::HasCluster
                         {
                             tracing::info!(

@@ -21,26 +21,30 @@ pub(super) fn wait_for_release_and_watch(
     known: Option<VolumeReservation>,
 ) -> Result<Option<VolumeReservation>> {
     let mut watch = ReservationWatch { dir: dir.into(), metadata: None };
-    let mut seen = known.or_else(|| watch.read());
+    let mut seen = known.or_else(|| watch.read_reservation());
     if let Some(purpose) = seen.as_ref().and_then(|seen| seen.purpose) {
         tracing::info!("waiting for {purpose} to end; if it was interrupted, run it again");
     }
     while seen.as_ref().is_some_and(|seen| seen.purpose.is_some()) {
         thread::park_timeout(POLL_INTERVAL);
-        seen = watch.read().or(seen);
+        seen = watch.read_reservation().or(seen);
     }
     let free = seen.clone();
     let run = move || {
         loop {
             thread::park_timeout(POLL_INTERVAL);
-            if let Some(now) = watch.read()
+            if let Some(now) = watch.read_reservation()
                 && (now.serial > seen.get_or_insert(now.clone()).serial || now.purpose.is_some())
             {
                 let _tried_again = supervisor_socket::request::<()>(&watch.dir, &Request::Suspend);
             }
         }
     };
-    thread::Builder::new().name("redoubt-reserved".into()).spawn(run).map(|_| free).map_err(Error::Threads)
+    thread::Builder::new()
+        .name("redoubt-reserved".into())
+        .spawn(run)
+        .map(|_| free)
+        .map_err(Error::ThreadSpawn)
 }
 
 struct ReservationWatch {
@@ -52,7 +56,7 @@ impl ReservationWatch {
     /// Reads the volume's reservation from the metadata store. Returns `None` while the store is failing; the router
     /// logs that failure. Also writes the archive's location to the data directory, so that a restore can find it if
     /// the metadata is lost.
-    fn read(&mut self) -> Option<VolumeReservation> {
+    fn read_reservation(&mut self) -> Option<VolumeReservation> {
         self.metadata = self.metadata.take().or_else(|| Cluster::read(&self.dir).ok()?.metadata().ok());
         let metadata = self.metadata.as_deref()?;
         let reservation = VolumeReservation::read(metadata).ok()?;

@@ -6,7 +6,7 @@ use crate::cluster::scaling::DesiredInstances;
 use crate::datadir::last_start::LastStart;
 use crate::datadir::options::ServerOptions;
 use crate::datadir::requests::{self, RequestConnection};
-use crate::datadir::supervisor_socket::{MAINTENANCE_FILE, Request, SUPERVISOR_SOCKET, SupervisorInfo};
+use crate::datadir::supervisor_socket::{MAINTENANCE_LOCK_FILE, Request, SUPERVISOR_SOCKET, SupervisorInfo};
 use crate::error::Result;
 use crate::instance::dry_run;
 use crate::{program, signals};
@@ -78,7 +78,7 @@ impl Drop for SupervisorSocket {
 /// Runs a server. If the server stopped because of a suspend request, re-executes the process to start it again.
 pub(crate) fn run(start: &ServerOptions, serve: impl FnOnce(&ServerOptions) -> Result<()>) -> Result<()> {
     program::binary_path()?;
-    if let Ok(file) = File::open(start.directory.join(MAINTENANCE_FILE))
+    if let Ok(file) = File::open(start.directory.join(MAINTENANCE_LOCK_FILE))
         && file.try_lock_shared().is_err()
     {
         tracing::info!("waiting for a backtrack or an upgrade to end");

@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 
 /// Runs an embedded server until it is signalled to stop.
 pub(crate) fn run_embedded(start: &ServerOptions) -> Result<()> {
-    let found = directory::examine(&start.directory, Mode::Embedded)?;
+    let found = directory::detect_state(&start.directory, Mode::Embedded)?;
     let home = start.directory.clone();
     serve(start, &found, Mode::Embedded, false, &home, |found, settings| {
         open_embedded(start, found, settings)
@@ -37,8 +37,8 @@ pub(crate) fn run_embedded(start: &ServerOptions) -> Result<()> {
 
 /// Runs a writer until it is signalled to stop or a newer writer fences it.
 pub(crate) fn run(start: &ServerOptions, exclusive: bool, owned: bool) -> Result<()> {
-    signals::allow_stop_while_starting();
-    let found = directory::examine(&start.directory, Mode::Processes)?;
+    signals::exit_on_stop_during_startup();
+    let found = directory::detect_state(&start.directory, Mode::Processes)?;
     if found == DirectoryState::Empty {
         let dir = start.directory.display();
         return Err(

@@ -31,7 +31,7 @@ impl AdmissionQueue {
 
     /// Whether a transaction may begin without queueing.
     pub(crate) fn can_skip_queue(&self, waits: usize) -> bool {
-        self.free_capacity(waits) > 0 && self.admissions_left.try_lock().is_ok()
+        self.lock_wait_headroom(waits) > 0 && self.admissions_left.try_lock().is_ok()
     }
 
     /// Queues until a transaction may begin.
@@ -43,12 +43,12 @@ impl AdmissionQueue {
             tokio::time::sleep(CHECK_INTERVAL).await;
             // Admit only half of the free capacity, because admitted sessions reach their locks only some round trips
             // later.
-            *credit = self.free_capacity(waits()).div_ceil(2);
+            *credit = self.lock_wait_headroom(waits()).div_ceil(2);
         }
         *credit = credit.saturating_sub(1);
     }
 
-    fn free_capacity(&self, waits: usize) -> usize {
+    fn lock_wait_headroom(&self, waits: usize) -> usize {
         self.max_lock_waits.load(Ordering::Relaxed).saturating_sub(waits)
     }
 }

@@ -59,18 +59,18 @@ impl AuthManager {
     /// Registers an unauthenticated client. If the limit is exceeded, the client that has waited longest is evicted. A
     /// flood of silent connections therefore evicts its own connections, not the clients that go on to authenticate.
     pub fn register_client(self: &Arc<Self>) -> PendingClient {
-        let eviction = Arc::new(Notify::new());
+        let eviction_signal = Arc::new(Notify::new());
         let mut lobby = self.pending_clients.lock();
         let client_id = lobby.next_client_id;
         lobby.next_client_id += 1;
-        lobby.waiting.push_back((client_id, eviction.clone()));
+        lobby.waiting.push_back((client_id, eviction_signal.clone()));
         if lobby.waiting.len() > self.max_pending_clients
             && let Some((_, oldest)) = lobby.waiting.pop_front()
         {
             oldest.notify_one();
         }
         drop(lobby);
-        PendingClient { manager: self.clone(), client_id, eviction }
+        PendingClient { manager: self.clone(), client_id, eviction_signal }
     }
 }
 
@@ -78,13 +78,13 @@ impl AuthManager {
 pub struct PendingClient {
     manager: Arc<AuthManager>,
     client_id: u64,
-    eviction: Arc<Notify>,
+    eviction_signal: Arc<Notify>,
 }
 
 impl PendingClient {
     /// Completes when this client is evicted in favour of a newer one.
     pub async fn wait_for_eviction(&self) {
-        self.eviction.notified().await;
+        self.eviction_signal.notified().await;
     }
 }
 

@@ -7,7 +7,7 @@ use crate::encode::{put_error_fields, write_message};
 use crate::frame::protocol_violation;
 use crate::handover::{HandoverHandle, Transport};
 use crate::hba::{ConnectionSource, Method, Rule};
-use crate::sasl::{SCRAM_MECHANISM, SCRAM_PLUS_MECHANISM, ScramExchange, ScramResponse, Secret};
+use crate::sasl::{SCRAM_MECHANISM, SCRAM_PLUS_MECHANISM, ScramExchange, ScramResponse, ScramSecret};
 use crate::socket::Socket;
 use crate::startup::{
     InitialRequest, LONG_CANCEL_KEY_MINOR_VERSION, StartupPacket, TlsAvailability, connection_lost,
@@ -107,11 +107,11 @@ async fn establish_session(
     let is_direct =
         Behavior::ExtendedHandshake.is_on() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD_TYPE];
     let opening = if is_direct {
-        Ok(InitialRequest::Tls)
+        Ok(InitialRequest::StartTls)
     } else {
         read_initial_request(&mut stream, &mut input, encryption).await
     };
-    let (Ok(InitialRequest::Tls), Some(tls)) = (&opening, offered) else {
+    let (Ok(InitialRequest::StartTls), Some(tls)) = (&opening, offered) else {
         let door = LoginContext { client_info, logged_process_id, instance, rules, tls: None };
         let session = door.handle_request(&mut stream, &mut input, opening).await?;
         return Some(EstablishedClient::Plain(Box::new(AuthenticatedClient {
@@ -157,7 +157,7 @@ impl LoginContext<'_> {
         let (instance, logged_id, peer) =
             (self.instance, self.logged_process_id, self.client_info.source.client_address());
         let entered = match request {
-            Ok(InitialRequest::Disconnected | InitialRequest::Tls) => return None,
+            Ok(InitialRequest::Disconnected | InitialRequest::StartTls) => return None,
             Ok(InitialRequest::Cancel { pid, secret }) => {
                 self.instance.cancel(pid, secret);
                 return None;
@@ -205,7 +205,7 @@ impl LoginContext<'_> {
                 let password = said.trim_end_matches('\0');
                 self.rules.check_auth_proof(self.instance, rule, user, AuthProof::Password(password))?;
             }
-        } else if method.needs_secret() {
+        } else if method.needs_password_or_token() {
             let found = self.instance.login_secret(user)?;
             match &found.md5 {
                 Some(hash) if method == Method::Md5 => authenticate_md5(stream, input, user, hash).await?,
@@ -252,7 +252,7 @@ impl LoginContext<'_> {
 
         let mut response = read_response(stream, input).await?;
         let (mechanism, initial) = parse_sasl_initial_response(&mut response)?;
-        let secret = Secret { verifier: found.verifier, doomed: found.failure_reason.is_some() };
+        let secret = ScramSecret { verifier: found.verifier, doomed: found.failure_reason.is_some() };
         let mut exchange = ScramExchange::start(&mechanism, secret, binding)?;
         let mut said = match initial {
             Some(said) => said,

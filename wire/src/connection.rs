@@ -28,7 +28,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, WriteHalf};
 
 /// The maximum size of a buffer that is kept for reuse. A buffer that has grown beyond this for a large message or
 /// result is freed after use.
-const MAX_RETAINED_BYTES: usize = 64 * 1024;
+const MAX_RETAINED_BUFFER_BYTES: usize = 64 * 1024;
 
 /// The minimum free buffer space for a read, so that a short request is not split over two reads.
 const MIN_READ_BYTES: usize = 1024;
@@ -44,7 +44,7 @@ const TERMINATION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// statement.
 struct ResponseWriter<S> {
     write_half: WriteHalf<S>,
-    barrier: DurabilityBarrier,
+    durability_barrier: DurabilityBarrier,
     session_handle: SessionHandle,
     /// The value of `wal_sender_timeout`, once the connection has started streaming replication data.
     wal_sender_timeout: Option<Duration>,
@@ -52,11 +52,11 @@ struct ResponseWriter<S> {
 }
 
 impl<S: AsyncWrite + Send + 'static> ResponseSink for ResponseWriter<S> {
-    fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
+    fn flush_blocking(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         let Some(timeout) = self.wal_sender_timeout else { return block_on_future(self.write(buffer)) };
         // The timeout applies to each piece, so that a slow client can receive a large row.
         while !buffer.is_empty() {
-            let mut piece = buffer.split_to(buffer.len().min(MAX_RETAINED_BYTES));
+            let mut piece = buffer.split_to(buffer.len().min(MAX_RETAINED_BUFFER_BYTES));
             block_on_future(tokio::time::timeout(timeout, self.write(&mut piece)))
                 .map_err(|late| connection_lost(late.into()))??;
         }
@@ -73,9 +73,10 @@ impl<S: AsyncWrite> ResponseWriter<S> {
     /// If that can no longer happen because the writer is fenced, nothing is written. A commit with an unknown outcome
     /// is thus never reported to the client.
     async fn write(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
-        let (of_tags, all) = (self.barrier.required_lsn_for_command_tags(), self.barrier.required_lsn());
+        let (of_tags, all) =
+            (self.durability_barrier.required_lsn_for_command_tags(), self.durability_barrier.required_lsn());
         let hold = if all > of_tags && can_skip_durability_wait(buffer) { of_tags } else { all };
-        if self.barrier.may_hold_row_locks() {
+        if self.durability_barrier.may_hold_row_locks() {
             self.instance.request_flush(hold);
         }
         if !self.instance.may_respond_up_to(hold) {
@@ -97,7 +98,7 @@ impl<S: AsyncWrite> ResponseWriter<S> {
             Box::pin(self.send_remaining(&buffer[taken..])).await?;
         }
         buffer.clear();
-        if buffer.capacity() > MAX_RETAINED_BYTES {
+        if buffer.capacity() > MAX_RETAINED_BUFFER_BYTES {
             *buffer = BytesMut::with_capacity(8192);
         }
         Ok(())
@@ -200,7 +201,7 @@ impl<S: Transport> Connection<S> {
         session.on_interrupt(move || notify.raise());
         let outgoing = ResponseWriter {
             write_half,
-            barrier: session.durability_barrier(),
+            durability_barrier: session.durability_barrier(),
             wal_sender_timeout: None,
             session_handle: session.handle(),
             instance: instance.clone(),
@@ -284,13 +285,17 @@ impl<S: Transport> Connection<S> {
         // Check here too, because COPY and admission can consume the wakeup that comes with an eviction request.
         self.session.evict_caches_if_requested();
         let input = &mut self.output.input().bytes;
-        if input.is_empty() && input.capacity() > MAX_RETAINED_BYTES {
+        if input.is_empty() && input.capacity() > MAX_RETAINED_BUFFER_BYTES {
             *input = BytesMut::with_capacity(8192);
         }
         input.reserve(if input.is_empty() { MIN_READ_BYTES } else { 0 });
         if self.output.has_pending() {
-            self.write(if self.is_mid_pipeline && !self.is_skipping_to_sync { SEND_BUFFER_BYTES } else { 1 })
-                .await?;
+            self.write_pending_output(if self.is_mid_pipeline && !self.is_skipping_to_sync {
+                SEND_BUFFER_BYTES
+            } else {
+                1
+            })
+            .await?;
         }
         if self.must_stop_for_handover() {
             return Ok(NextAction::HandOver);
@@ -357,10 +362,10 @@ impl<S: Transport> Connection<S> {
     }
 
     fn flush(&mut self) -> impl Future<Output = PgResult<()>> {
-        self.write(1)
+        self.write_pending_output(1)
     }
 
-    async fn write(&mut self, unit_bytes: usize) -> PgResult<()> {
+    async fn write_pending_output(&mut self, unit_bytes: usize) -> PgResult<()> {
         let Some((mut buffer, mut outgoing)) = self.output.take_for_write(unit_bytes) else { return Ok(()) };
         let result = outgoing.write(&mut buffer).await;
         self.output.finish_write(buffer, outgoing);
@@ -478,7 +483,7 @@ impl<S: Transport> Connection<S> {
     fn handle_statement_messages(&mut self, mut frame: BytesMut) -> PgResult<NextAction> {
         let mut is_just_bound = false;
         loop {
-            let next = self.handle(&frame, is_just_bound)?;
+            let next = self.handle_message(&frame, is_just_bound)?;
             is_just_bound = matches!(*frame, [b'B', _, _, _, _, 0, ..]) || is_just_bound && frame[0] == b'D';
             let goes_on = match (frame[0], self.output.input().bytes.first()) {
                 (b'P' | b'B' | b'D' | b'E', Some(b'S')) => true,
@@ -497,7 +502,7 @@ impl<S: Transport> Connection<S> {
 
     /// Handles one message. `is_just_bound` means that the unnamed portal has just been bound: since its Bind, no
     /// message other than Describe has arrived, and the connection's task has not awaited anything.
-    fn handle(&mut self, frame: &[u8], is_just_bound: bool) -> PgResult<NextAction> {
+    fn handle_message(&mut self, frame: &[u8], is_just_bound: bool) -> PgResult<NextAction> {
         let message = match read_message(frame, self.session.client_encoding()) {
             Ok(message) => message,
             Err(error) if error.fields().severity >= Severity::Fatal => return Err(error),

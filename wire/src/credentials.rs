@@ -45,7 +45,7 @@ pub struct Credential {
 
 impl ClientInfo {
     /// Describes a client without TLS.
-    pub fn plain(source: ConnectionSource) -> ClientInfo {
+    pub fn without_tls(source: ConnectionSource) -> ClientInfo {
         ClientInfo { source, encryption: None, certificate_subject: None, peer_uid: None }
     }
 
@@ -146,7 +146,7 @@ impl AuthRules {
         let is_member_of = &|role: &str| instance.is_member_of(user, role);
         let claimed = &RequestedRole { name: user, is_member_of };
         let rule = self.hba.find_rule(&ConnectionRequest {
-            origin: client_info.source,
+            source: client_info.source,
             user,
             database,
             is_member_of,
@@ -161,9 +161,9 @@ impl AuthRules {
             Method::Token if !client_info.source.is_safe_from_eavesdropping() => {
                 Err(authorization_error(format!("token authentication requires SSL for {whom}")))
             }
-            Method::Peer => self.check_peer(client_info, &rule.certificate, claimed).map(|()| rule),
-            _ if rule.certificate.is_required => {
-                self.check_certificate(client_info, &rule.certificate, claimed).map(|()| rule)
+            Method::Peer => self.check_peer_user(client_info, &rule.certificate_rule, claimed).map(|()| rule),
+            _ if rule.certificate_rule.is_required => {
+                self.check_certificate(client_info, &rule.certificate_rule, claimed).map(|()| rule)
             }
             _ => Ok(rule),
         }
@@ -175,10 +175,10 @@ impl AuthRules {
         name: &str,
         claimed: &RequestedRole<'_>,
     ) -> PgResult<bool> {
-        rule.map.as_ref().map_or(Ok(name == claimed.name), |map| self.ident.allows(map, name, claimed))
+        rule.ident_map.as_ref().map_or(Ok(name == claimed.name), |map| self.ident.allows(map, name, claimed))
     }
 
-    fn check_peer(
+    fn check_peer_user(
         &self,
         visitor: &ClientInfo,
         rule: &CertificateRule,
@@ -193,7 +193,7 @@ impl AuthRules {
         tracing::warn!(
             user,
             name,
-            map = rule.map,
+            map = rule.ident_map,
             "the socket's operating system user is unknown or is not mapped to the role"
         );
         Err(authorization_error(format!("Peer authentication failed for user \"{user}\"")))
@@ -216,7 +216,7 @@ impl AuthRules {
         {
             return Ok(());
         }
-        tracing::warn!(user, name, map = rule.map, "the certificate's name is not mapped to the role");
+        tracing::warn!(user, name, map = rule.ident_map, "the certificate's name is not mapped to the role");
         Err(authorization_error(format!("certificate authentication failed for user \"{user}\"")))
     }
 
@@ -233,7 +233,9 @@ impl AuthRules {
         proof: AuthProof<'_>,
     ) -> PgResult<Credential> {
         let method = match proof {
-            AuthProof::EarlierLogin(passed) if passed.method == *method || !method.needs_secret() => {
+            AuthProof::EarlierLogin(passed)
+                if passed.method == *method || !method.needs_password_or_token() =>
+            {
                 passed.method
             }
             AuthProof::EarlierLogin(_) => {
@@ -247,7 +249,7 @@ impl AuthRules {
         let found = instance.login_secret(user)?;
         let token_secret = if method == Method::Token { self.look_up_token_secret() } else { None };
         let secret = match method {
-            _ if !method.needs_secret() => &[][..],
+            _ if !method.needs_password_or_token() => &[][..],
             Method::Ldap => ldap_config.as_ref().map_or(&[][..], |directory| &directory.options_digest),
             Method::Token => token_secret.as_deref().unwrap_or_default().as_bytes(),
             _ => found.md5.as_ref().map_or(&found.verifier.stored_key[..], String::as_bytes),
@@ -265,7 +267,7 @@ impl AuthRules {
                     "the role or its credentials have changed since the login",
                 ));
             }
-            AuthProof::EarlierLogin(_) | AuthProof::Password(_) if !method.needs_secret() => {
+            AuthProof::EarlierLogin(_) | AuthProof::Password(_) if !method.needs_password_or_token() => {
                 return Ok(credential);
             }
             AuthProof::EarlierLogin(_) | AuthProof::Signature => {}

@@ -28,7 +28,7 @@ pub struct CompletedStatement {
     /// The statement's output columns, if it returns rows.
     pub columns: Option<Vec<OutputColumn>>,
     /// The statement's command tag.
-    pub tag: String,
+    pub command_tag: String,
 }
 
 impl ConnectionHost {
@@ -164,7 +164,7 @@ impl Client for ResultCollector<'_> {
         (self.row_callback)(columns, values, env)
     }
     fn command_complete(&mut self, tag: &str) {
-        tag.clone_into(&mut self.result.tag);
+        tag.clone_into(&mut self.result.command_tag);
     }
     fn send_report(&mut self, report: &PgError, _: &str) {
         if report.fields().severity >= Severity::Error {

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// It fails if the client has disconnected.
 pub trait ResponseSink: Send + 'static {
     /// Writes and clears `buffer`, once the volume is durable up to the LSN that the session's responses depend on.
-    fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()>;
+    fn flush_blocking(&mut self, buffer: &mut BytesMut) -> PgResult<()>;
     /// Sets the time after which a client that accepts no data is treated as disconnected.
     fn set_timeout(&mut self, _timeout: Option<Duration>) {}
 }
@@ -53,7 +53,7 @@ struct PendingOutput<D> {
 impl<D: ResponseSink> PendingOutput<D> {
     fn drain(&mut self) -> PgResult<()> {
         let drain = self.sink.as_mut().expect("nobody answers while answers are written");
-        drain.drain(&mut self.buffer)
+        drain.flush_blocking(&mut self.buffer)
     }
 }
 
@@ -117,7 +117,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
     }
 
     /// Writes the pending responses, and blocks until the client has accepted them.
-    pub fn drain(&self) -> PgResult<()> {
+    pub fn flush_blocking(&self) -> PgResult<()> {
         self.pending.lock().drain()
     }
 
@@ -191,7 +191,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
                 _ => put_value(&mut self.row_buffer, column, value, env, self.encoding)?,
             }
             if self.row_buffer.len() >= memory::MEASUREMENT_STEP_BYTES {
-                self.reserve_large_row()?;
+                self.reserve_memory_for_large_row()?;
             }
         }
         let length = (self.row_buffer.len() - 1) as i32;
@@ -207,7 +207,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
     /// Reserves memory for copying a large row into the pending output. A row can be very large, because many columns
     /// can refer to the same large value.
     #[cold]
-    fn reserve_large_row(&mut self) -> PgResult<()> {
+    fn reserve_memory_for_large_row(&mut self) -> PgResult<()> {
         let claimed = match i32::try_from(self.row_buffer.len()) {
             Ok(_) => memory::check_allocation(self.row_buffer.len()),
             Err(_) => {
@@ -327,7 +327,7 @@ impl<D: ResponseSink, R: CopyDataSource> Client for Output<D, R> {
         });
     }
 
-    fn repeated_row_description(&mut self, columns: &Arc<[OutputColumn]>) {
+    fn cacheable_row_description(&mut self, columns: &Arc<[OutputColumn]>) {
         if let Some(known) =
             self.cached_descriptions.iter().rfind(|known| Arc::ptr_eq(&known.columns, columns))
         {
@@ -496,7 +496,7 @@ fn put_value(
     match column.format {
         Format::Text => {
             io::output(value, column.type_oid, env, row)?;
-            encoding.encode_tail(row, start + 4)?;
+            encoding.encode_tail_in_place(row, start + 4)?;
         }
         Format::Binary => io::send(value, column.type_oid, env, row)?,
     }

@@ -285,7 +285,7 @@ impl<'a> Cursor<'a> {
             -1 => return Ok(None),
             length => usize::try_from(length).map_err(|_| protocol_violation("invalid message format"))?,
         };
-        self.take(length).map(Some)
+        self.take_bytes(length).map(Some)
     }
 
     /// Reads a count, followed by that many values.
@@ -302,11 +302,11 @@ impl<'a> Cursor<'a> {
     #[inline]
     fn read_list(&mut self, item_bytes: usize) -> PgResult<&'a [u8]> {
         let count = self.u16()?;
-        self.take(usize::from(count) * item_bytes)
+        self.take_bytes(usize::from(count) * item_bytes)
     }
 
     #[inline]
-    fn take(&mut self, bytes: usize) -> PgResult<&'a [u8]> {
+    fn take_bytes(&mut self, bytes: usize) -> PgResult<&'a [u8]> {
         self.body.split_off(..bytes).ok_or_else(|| protocol_violation("insufficient data left in message"))
     }
 
@@ -323,12 +323,12 @@ impl<'a> Cursor<'a> {
 
     #[inline]
     fn u16(&mut self) -> PgResult<u16> {
-        self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
+        self.take_bytes(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
     #[inline]
     fn i32(&mut self) -> PgResult<i32> {
-        self.take(4).map(|bytes| i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
+        self.take_bytes(4).map(|bytes| i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
     }
 
     #[inline]
@@ -338,7 +338,7 @@ impl<'a> Cursor<'a> {
             body => CStr::from_bytes_until_nul(body)
                 .map_err(|_| protocol_violation("invalid string in message"))?,
         };
-        self.take(text.count_bytes() + 1).map(|_| text.to_bytes())
+        self.take_bytes(text.count_bytes() + 1).map(|_| text.to_bytes())
     }
 
     /// Fails if the body has bytes left after its last field.

@@ -30,7 +30,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 
 /// How long a handover waits for sessions that were signalled to terminate or to move to the next instance.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+const SESSION_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a handover rechecks a condition that it is waiting for. It has to poll because it is not notified when
 /// locks change.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -48,7 +48,7 @@ pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {
 
 impl Transport for Socket {
     fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
-        Ok((self.duplicate()?, None))
+        Ok((self.duplicate_fd()?, None))
     }
 }
 
@@ -86,7 +86,7 @@ pub(crate) struct Handover {
     /// down.
     terminated_pids: Mutex<Vec<i32>>,
     /// Whether the notification queue is complete, because no more notifications can commit on this instance.
-    has_all_notifications: AtomicBool,
+    is_notification_queue_complete: AtomicBool,
     may_detach: watch::Sender<bool>,
     detached_connections: Mutex<Vec<(OwnedFd, MovedConnection)>>,
     /// Notified when a connection stops, detaches or ends, or when a session ends.
@@ -99,7 +99,7 @@ pub(crate) struct HandoverHandle(Arc<Handover>, Arc<Route>);
 impl Handover {
     pub(crate) fn register_connection(self: &Arc<Self>, routers: BTreeSet<u16>) -> HandoverHandle {
         self.connection_count.fetch_add(1, Ordering::SeqCst);
-        let route = Arc::new(Route { routers, is_drained: AtomicBool::new(false) });
+        let route = Arc::new(Route { routers, must_drain: AtomicBool::new(false) });
         self.routes.lock().insert(Arc::as_ptr(&route).addr(), route.clone());
         HandoverHandle(self.clone(), route)
     }
@@ -113,7 +113,7 @@ impl Handover {
         instance.on_session_end(move || changed.notify_one());
         self.has_begun.store(true, Ordering::SeqCst);
         let begun = Instant::now();
-        self.set_default_reasons(instance.client_sessions(true), "replication connection");
+        self.set_default_failure_reasons(instance.client_sessions(true), "replication connection");
         instance.end_replication_connections();
         instance.wake_all();
         let only_holders_run = || {
@@ -128,22 +128,22 @@ impl Handover {
         instance.wake_all();
         self.wait_until(timeout.saturating_sub(begun.elapsed()).max(timeout / 2), all_stopped).await;
         self.receiver.set_expected_manifest(instance, None);
-        self.set_default_reasons(
+        self.set_default_failure_reasons(
             instance.client_sessions(false),
             "still in a transaction after redoubt.switchover_wait_ms",
         );
         *self.terminated_pids.lock() = instance.terminated_sessions();
         instance.shut_down();
-        self.wait_until(EXIT_TIMEOUT, || {
+        self.wait_until(SESSION_EXIT_TIMEOUT, || {
             instance.session_count() <= self.stopped_count.load(Ordering::SeqCst)
         })
         .await;
         let has_all_notifications =
-            self.wait_until(EXIT_TIMEOUT, || !instance.is_committing_notifications()).await;
-        self.has_all_notifications.store(has_all_notifications, Ordering::SeqCst);
+            self.wait_until(SESSION_EXIT_TIMEOUT, || !instance.is_committing_notifications()).await;
+        self.is_notification_queue_complete.store(has_all_notifications, Ordering::SeqCst);
         self.wait_for_durable_log(instance).await;
         self.may_detach.send_replace(true);
-        self.wait_until(EXIT_TIMEOUT, || {
+        self.wait_until(SESSION_EXIT_TIMEOUT, || {
             self.detached_connections.lock().len() >= self.stopped_count.load(Ordering::SeqCst)
         })
         .await;
@@ -164,7 +164,7 @@ impl Handover {
     }
 
     /// Records `reason` as the cause of a failed handover for each of these sessions that has none yet.
-    fn set_default_reasons(&self, sessions: Vec<(i32, String)>, reason: &'static str) {
+    fn set_default_failure_reasons(&self, sessions: Vec<(i32, String)>, reason: &'static str) {
         let mut reasons = self.failure_reasons.lock();
         for (process_id, name) in sessions {
             reasons.entry(process_id).or_insert((name, reason));
@@ -213,7 +213,7 @@ impl HandoverHandle {
     pub(crate) fn must_stop(&self, session: &Session) -> bool {
         self.0.has_begun.load(Ordering::SeqCst)
             && (self.0.must_stop_lock_holders.load(Ordering::SeqCst) || !session.has_session_locks())
-            || self.is_drained()
+            || self.must_drain()
     }
 
     /// Records the reason to report if the session cannot be handed over to the next instance.
@@ -238,7 +238,7 @@ impl HandoverHandle {
             Err("it was being terminated")
         } else if instance.durable_lsn() < position {
             Err("asynchronous commits were not durable after redoubt.failover_wait_s")
-        } else if session.is_listening() && !self.0.has_all_notifications.load(Ordering::SeqCst) {
+        } else if session.is_listening() && !self.0.is_notification_queue_complete.load(Ordering::SeqCst) {
             Err("it could have missed notifications")
         } else {
             Ok(())

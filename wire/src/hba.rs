@@ -89,7 +89,7 @@ pub(crate) const METHODS: [(&str, Method); 9] = [
 
 impl Method {
     /// Whether the client has to know a password or a token.
-    pub(crate) fn needs_secret(self) -> bool {
+    pub(crate) fn needs_password_or_token(self) -> bool {
         !matches!(self, Method::Trust | Method::Cert | Method::Peer)
     }
 
@@ -116,7 +116,7 @@ pub(crate) struct CertificateRule {
     pub uses_full_subject: bool,
     /// The map in `pg_ident.conf` that applies to the certificate's name, or with the `peer` method to the operating
     /// system user.
-    pub map: Option<String>,
+    pub ident_map: Option<String>,
 }
 
 impl CertificateRule {
@@ -130,7 +130,7 @@ impl CertificateRule {
                 }
                 Some(("clientcert", "verify-ca")) if !is_cert => rule.is_required = true,
                 Some(("clientname", name @ ("CN" | "DN"))) => rule.uses_full_subject = name == "DN",
-                Some(("map", map)) if is_cert || method == Method::Peer => rule.map = Some(map.into()),
+                Some(("map", map)) if is_cert || method == Method::Peer => rule.ident_map = Some(map.into()),
                 Some(("clientcert" | "clientname" | "map", _)) => {
                     return Err(format!("authentication option \"{option}\" is not valid here"));
                 }
@@ -156,12 +156,12 @@ struct NamePattern {
 /// One rule (line) of `pg_hba.conf`.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
-    kind: ConnectionType,
+    connection_type: ConnectionType,
     databases: Vec<NamePattern>,
     users: Vec<NamePattern>,
     address: AddressMatch,
     pub method: Method,
-    pub certificate: CertificateRule,
+    pub certificate_rule: CertificateRule,
     /// The LDAP configuration, for the method `ldap`.
     pub ldap_config: Option<LdapConfig>,
     /// A variant of this rule with the authentication method `token`, used for roles that must log in with a token. It
@@ -193,7 +193,7 @@ const CONNECTION_TYPES: [(&str, ConnectionType); 6] = [
 
 /// A connection attempt to match against the rules.
 pub(crate) struct ConnectionRequest<'a> {
-    pub origin: ConnectionSource,
+    pub source: ConnectionSource,
     pub user: &'a str,
     pub database: &'a str,
     /// Returns whether the user is the named role, or a member of it.
@@ -234,7 +234,7 @@ impl HbaRules {
     pub(crate) fn find_rule(&self, request: &ConnectionRequest<'_>) -> PgResult<Option<&Rule>> {
         let client_name = OnceCell::new();
         for rule in &self.rules {
-            if rule.matches_names(request)? && rule.matches_source(request.origin, &client_name)? {
+            if rule.matches_names(request)? && rule.matches_source(request.source, &client_name)? {
                 return Ok(Some(rule));
             }
         }
@@ -246,7 +246,7 @@ impl Rule {
     fn parse(fields: Vec<Field>, directory: &Path) -> Result<Rule, String> {
         let rest = &mut fields.into_iter();
         let kind = next_word(rest, "connection type")?;
-        let kind = lookup_keyword(&CONNECTION_TYPES, &kind)
+        let connection_type = lookup_keyword(&CONNECTION_TYPES, &kind)
             .ok_or_else(|| format!("invalid connection type \"{kind}\""))?;
         let mut names = |what: &str| {
             let field = rest.next().ok_or_else(|| format!("end-of-line before {what} specification"))?;
@@ -257,13 +257,13 @@ impl Rule {
                 .collect::<Result<Vec<_>, String>>()
         };
         let (databases, users) = (names("database")?, names("role")?);
-        let address = match kind {
+        let address = match connection_type {
             ConnectionType::Local => AddressMatch::All,
             _ => AddressMatch::parse(&next_word(rest, "IP address specification")?, || {
                 next_word(rest, "netmask specification")
             })?,
         };
-        let method = Method::parse(kind, &next_word(rest, "authentication method")?)?;
+        let method = Method::parse(connection_type, &next_word(rest, "authentication method")?)?;
         let options: Vec<String> = rest.flatten().map(|option| option.text).collect();
         let (of_ldap, others): (Vec<_>, Vec<_>) =
             options.iter().cloned().partition(|option| option.starts_with("ldap"));
@@ -275,14 +275,14 @@ impl Rule {
             ));
         }
         let ldap_config = (method == Method::Ldap).then(|| LdapConfig::parse(&of_ldap)).transpose()?;
-        let certificate = CertificateRule::parse(kind, method, &others)?;
+        let certificate_rule = CertificateRule::parse(connection_type, method, &others)?;
         let rule = Rule {
-            kind,
+            connection_type,
             databases,
             users,
             address,
             method,
-            certificate,
+            certificate_rule,
             ldap_config,
             rds_iam_rule: None,
             options,
@@ -296,10 +296,10 @@ impl Rule {
         let (address, netmask) = self.address.describe();
         let texts = |names: Vec<NamePattern>| names.into_iter().map(|name| name.token.text).collect();
         AccessRule {
-            kind: keyword_name(&CONNECTION_TYPES, self.kind),
+            connection_type: keyword_name(&CONNECTION_TYPES, self.connection_type),
             databases: texts(self.databases),
             users: texts(self.users),
-            address: (self.kind != ConnectionType::Local).then_some(address),
+            address: (self.connection_type != ConnectionType::Local).then_some(address),
             netmask,
             method: keyword_name(&METHODS, self.method),
             options: self.options,
@@ -311,7 +311,7 @@ impl Rule {
         origin: ConnectionSource,
         client_name: &OnceCell<Option<String>>,
     ) -> PgResult<bool> {
-        match (self.kind, origin) {
+        match (self.connection_type, origin) {
             (ConnectionType::Local, ConnectionSource::Local) => Ok(true),
             (ConnectionType::Host | ConnectionType::HostNoGssEnc, ConnectionSource::Host { address, .. })
             | (ConnectionType::HostSsl, ConnectionSource::Host { address, uses_tls: true, .. })
@@ -390,8 +390,8 @@ mod tests {
     }
 
     impl HbaRules {
-        fn method(&self, origin: ConnectionSource, user: &str, database: &str) -> Option<Method> {
-            let request = ConnectionRequest { origin, user, database, is_member_of: &|_| Ok(false) };
+        fn matching_method(&self, source: ConnectionSource, user: &str, database: &str) -> Option<Method> {
+            let request = ConnectionRequest { source, user, database, is_member_of: &|_| Ok(false) };
             self.find_rule(&request).expect("nothing is looked up").map(|rule| rule.method)
         }
     }
@@ -405,7 +405,8 @@ mod tests {
             uses_tls: false,
             server_address: None,
         };
-        let check = |origin, expect| assert_eq!(rules.method(origin, "u", "d"), expect, "{origin:?}");
+        let check =
+            |origin, expect| assert_eq!(rules.matching_method(origin, "u", "d"), expect, "{origin:?}");
         check(ConnectionSource::Local, Some(Method::Trust));
         check(host("127.0.0.1"), Some(Method::Trust));
         check(host("::ffff:127.0.0.1"), Some(Method::Trust));
@@ -425,10 +426,10 @@ mod tests {
             uses_tls,
             server_address: None,
         };
-        assert_eq!(rules.method(host(true), "bob", "bob"), Some(Method::Reject));
-        assert_eq!(rules.method(host(false), "bob", "bob"), Some(Method::Trust));
-        assert_eq!(rules.method(host(false), "bob", "other"), None);
-        assert_eq!(rules.method(ConnectionSource::Local, "bob", "bob"), None);
+        assert_eq!(rules.matching_method(host(true), "bob", "bob"), Some(Method::Reject));
+        assert_eq!(rules.matching_method(host(false), "bob", "bob"), Some(Method::Trust));
+        assert_eq!(rules.matching_method(host(false), "bob", "other"), None);
+        assert_eq!(rules.matching_method(ConnectionSource::Local, "bob", "bob"), None);
         let error = |text: &str| parse(text).expect_err(text);
         assert_eq!(
             error("\nhost all all all radius"),
@@ -452,7 +453,7 @@ mod tests {
                 Ok(rule) => format!(
                     "{} {} {:?} {:?} {:?} {:?} {}",
                     place.line,
-                    rule.kind,
+                    rule.connection_type,
                     rule.databases,
                     rule.users,
                     rule.address,

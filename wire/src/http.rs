@@ -23,7 +23,7 @@ const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 struct HttpService {
     routes: Router,
-    keep_alive: bool,
+    allows_keep_alive: bool,
     auth_manager: Arc<AuthManager>,
     /// Limits this port's connections, separately from those of the SQL port.
     connection_limiter: Arc<AuthManager>,
@@ -31,10 +31,10 @@ struct HttpService {
 
 impl ConnectionHost {
     /// Serves the connections accepted on `port` with these routes, on the current runtime.
-    pub fn serve_http(&mut self, port: u16, routes: Router, keep_alive: bool) {
+    pub fn serve_http(&mut self, port: u16, routes: Router, allows_keep_alive: bool) {
         let site = Arc::new(HttpService {
             routes,
-            keep_alive,
+            allows_keep_alive,
             auth_manager: self.auth_manager.clone(),
             connection_limiter: AuthManager::new(AuthRules::default(), MAX_CONNECTIONS),
         });
@@ -67,7 +67,7 @@ impl HttpService {
         };
         let mut stream = BufReader::new(socket);
         let (Some(&TLS_HANDSHAKE_BYTE), Some(tls)) = (stream.fill_buf().await?.first(), &rules.tls) else {
-            return Ok((ClientInfo::plain(source), Box::new(stream)));
+            return Ok((ClientInfo::without_tls(source), Box::new(stream)));
         };
         let stream = tls.accept(stream).await?;
         Ok((ClientInfo::encrypted(source, stream.get_ref().1), Box::new(stream)))
@@ -84,7 +84,7 @@ impl HttpService {
         http.timer(TokioTimer::new())
             .header_read_timeout(READ_TIMEOUT)
             .max_buf_size(MAX_HEADER_BYTES)
-            .keep_alive(self.keep_alive);
+            .keep_alive(self.allows_keep_alive);
         let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
             served = &mut connection => return served.map_err(io::Error::other),

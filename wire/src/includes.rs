@@ -11,19 +11,19 @@ type Records = Vec<(LineLocation, Result<Vec<Field>, String>)>;
 
 /// Returns the records of a file in `directory`, with each include line replaced by the records of the included files.
 pub(crate) fn read_records(text: &str, directory: &Path, lexer: Lexer) -> Records {
-    let mut reader = Reader { lexer, include_stack: Vec::new(), records: Vec::new() };
+    let mut reader = AuthFileReader { lexer, include_stack: Vec::new(), records: Vec::new() };
     reader.read(text, directory);
     reader.records
 }
 
-struct Reader {
+struct AuthFileReader {
     lexer: Lexer,
     /// The included files that are being read, the outermost first.
     include_stack: Vec<PathBuf>,
     records: Records,
 }
 
-impl Reader {
+impl AuthFileReader {
     fn read(&mut self, text: &str, directory: &Path) {
         for (line, fields) in (self.lexer)(text) {
             let place = LineLocation { included: self.include_stack.last().cloned(), line };
@@ -32,10 +32,10 @@ impl Reader {
                 ["include_if_exists", name] if matches!(directory.join(name).try_exists(), Ok(false)) => {
                     Ok(())
                 }
-                ["include" | "include_if_exists", name] => self.include(&directory.join(name)),
+                ["include" | "include_if_exists", name] => self.include_file(&directory.join(name)),
                 ["include_dir", name] => list_conf_files(&directory.join(name))
                     .map_err(|error| format!("could not open directory \"{name}\": {error}"))
-                    .and_then(|files| files.iter().try_for_each(|file| self.include(file))),
+                    .and_then(|files| files.iter().try_for_each(|file| self.include_file(file))),
                 _ => {
                     self.records.push((place, Ok(fields)));
                     continue;
@@ -45,7 +45,7 @@ impl Reader {
         }
     }
 
-    fn include(&mut self, path: &Path) -> Result<(), String> {
+    fn include_file(&mut self, path: &Path) -> Result<(), String> {
         let failed = |reason: String| format!("could not open file \"{}\": {reason}", path.display());
         if self.include_stack.len() == MAX_INCLUDE_DEPTH as usize
             || self.include_stack.iter().any(|open| open == path)

@@ -148,7 +148,7 @@ impl ConnectionHost {
     /// Makes existing connections close as soon as they are between transactions: the ones forwarded by `router`, or
     /// all if `router` is `None`. Returns whether there are any such connections.
     pub fn drain(&self, router: Option<u16>) -> bool {
-        let is_any = self.handover.drain(router);
+        let is_any = self.handover.drain_connections(router);
         if is_any {
             self.instance.wake_all();
         }
@@ -178,7 +178,7 @@ impl ConnectionHost {
 
     /// Resumes a session that another instance has handed over. Blocks until the session is listening on its channels
     /// again.
-    pub fn resume(&self, socket: OwnedFd, description: &[u8]) -> io::Result<()> {
+    pub fn resume_session(&self, socket: OwnedFd, description: &[u8]) -> io::Result<()> {
         let mut luggage = MovedConnection::decode(description)?;
         // If the client has disconnected, the first read detects that. The session must still be counted until then,
         // because the handover waits for it.
@@ -213,7 +213,7 @@ impl ConnectionHost {
         };
         socket.attach_session(&session);
         let mut connection = Connection::new(stream, moved.input[..].into(), session, instance, ticket);
-        connection.resume();
+        connection.resume_after_handover();
         self.spawner.spawn(connection.run(), socket.client_monitor());
         Ok(())
     }
@@ -234,7 +234,7 @@ impl ConnectionHost {
         {
             return accepted.into_iter().for_each(|socket| serve(socket, ends));
         }
-        match accepted.and_then(|socket| self.register(socket, forwarded)) {
+        match accepted.and_then(|socket| self.register_accepted_socket(socket, forwarded)) {
             Ok((socket, visitor)) => {
                 let (lookout, ticket) = (
                     socket.client_monitor(),
@@ -251,7 +251,7 @@ impl ConnectionHost {
         }
     }
 
-    fn register(
+    fn register_accepted_socket(
         &self,
         accepted: OwnedFd,
         forwarded: Option<ConnectionAddresses>,
@@ -308,7 +308,7 @@ pub(crate) fn configure_socket(
             server_address: Some(server),
         });
     socket.set_nonblocking(true)?;
-    let mut visitor = ClientInfo::plain(origin);
+    let mut visitor = ClientInfo::without_tls(origin);
     if own.is_some() {
         socket.set_tcp_nodelay(true)?;
     } else if !socket.local_addr()?.is_unnamed() {

@@ -20,7 +20,7 @@ const EVENTS_PER_POLL: usize = 256;
 /// The events that are always watched. Writability is watched only while a write is waiting, because a Unix-domain
 /// socket would report it whenever its client reads.
 const BASE_INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
-const INTERRUPT_TOKEN: u64 = u64::MAX;
+const INTERRUPT_EPOLL_TOKEN: u64 = u64::MAX;
 
 /// The value of [`Reactor::sleeper_state`] while no thread is blocked in epoll.
 const NO_SLEEPER: u8 = 0;
@@ -35,7 +35,7 @@ pub(crate) struct Reactor {
     interrupt_fd: OwnedFd,
     sleeper_state: AtomicU8,
     /// The registered sockets, indexed by descriptor.
-    sources: RwLock<Vec<Option<Arc<Source>>>>,
+    sources: RwLock<Vec<Option<Arc<WatchedSocket>>>>,
     registration_count: AtomicU32,
 }
 
@@ -45,14 +45,14 @@ pub(crate) struct Events(Vec<Event>);
 /// A socket that the reactor watches. Dropping this closes it.
 pub(crate) struct Registration {
     reactor: Arc<Reactor>,
-    source: Arc<Source>,
+    source: Arc<WatchedSocket>,
 }
 
-struct Source {
+struct WatchedSocket {
     socket: OwnedFd,
     /// The socket's epoll token, with a serial number in the high half and the descriptor in the low half. The serial
     /// number is needed because an event may be dispatched after its descriptor has been reused.
-    token: u64,
+    epoll_token: u64,
     readiness: Mutex<Readiness>,
 }
 
@@ -76,7 +76,7 @@ impl Reactor {
     pub(crate) fn new() -> io::Result<Reactor> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let interrupt_fd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        epoll::add(&epoll, &interrupt_fd, EventData::new_u64(INTERRUPT_TOKEN), BASE_INTEREST)?;
+        epoll::add(&epoll, &interrupt_fd, EventData::new_u64(INTERRUPT_EPOLL_TOKEN), BASE_INTEREST)?;
         Ok(Reactor {
             epoll,
             interrupt_fd,
@@ -88,7 +88,7 @@ impl Reactor {
 
     /// Starts watching a non-blocking socket.
     pub(crate) fn register(self: &Arc<Self>, socket: OwnedFd) -> io::Result<Registration> {
-        let token =
+        let epoll_token =
             u64::from(self.registration_count.fetch_add(1, Relaxed)) << 32 | socket.as_raw_fd() as u64;
         let readiness = Mutex::new(Readiness {
             is_readable: true,
@@ -97,15 +97,15 @@ impl Reactor {
             is_reader_waiting: false,
             write_waker: None,
         });
-        let source = Arc::new(Source { socket, token, readiness });
+        let source = Arc::new(WatchedSocket { socket, epoll_token, readiness });
         let mut sources = self.sources.write();
-        if sources.len() <= token_to_descriptor(token) {
-            sources.resize(token_to_descriptor(token) + 1, None);
+        if sources.len() <= token_to_descriptor(epoll_token) {
+            sources.resize(token_to_descriptor(epoll_token) + 1, None);
         }
-        sources[token_to_descriptor(token)] = Some(source.clone());
+        sources[token_to_descriptor(epoll_token)] = Some(source.clone());
         drop(sources);
         let registration = Registration { reactor: self.clone(), source };
-        epoll::add(&self.epoll, &registration, EventData::new_u64(token), BASE_INTEREST)?;
+        epoll::add(&self.epoll, &registration, EventData::new_u64(epoll_token), BASE_INTEREST)?;
         Ok(registration)
     }
 
@@ -146,9 +146,9 @@ impl Reactor {
         let sources = self.sources.read();
         for &Event { flags, data } in &events.0 {
             match sources.get(token_to_descriptor(data.u64())) {
-                Some(Some(source)) if source.token == data.u64() => self.notify(source, flags),
+                Some(Some(source)) if source.epoll_token == data.u64() => self.notify(source, flags),
                 // This thread consumed the interrupt meant for the sleeper, so send it again.
-                _ if data.u64() == INTERRUPT_TOKEN
+                _ if data.u64() == INTERRUPT_EPOLL_TOKEN
                     && self.sleeper_state.load(SeqCst) == SLEEPER_INTERRUPTED =>
                 {
                     self.send_interrupt()
@@ -159,7 +159,7 @@ impl Reactor {
         events.0.clear();
     }
 
-    fn notify(&self, source: &Source, flags: EventFlags) {
+    fn notify(&self, source: &WatchedSocket, flags: EventFlags) {
         let mut readiness = source.readiness.lock();
         if flags != EventFlags::OUT {
             readiness.is_readable = true;
@@ -178,8 +178,8 @@ impl Reactor {
 
     /// Changes which epoll events are watched for a socket. The kernel then also reports any of these events that are
     /// already pending.
-    fn set_interest(&self, source: &Source, interest: EventFlags) -> io::Result<()> {
-        Ok(epoll::modify(&self.epoll, &source.socket, EventData::new_u64(source.token), interest)?)
+    fn set_interest(&self, source: &WatchedSocket, interest: EventFlags) -> io::Result<()> {
+        Ok(epoll::modify(&self.epoll, &source.socket, EventData::new_u64(source.epoll_token), interest)?)
     }
 
     fn collect_events(&self, events: &mut Events, timeout: Option<&Timespec>) {
@@ -236,7 +236,7 @@ impl Drop for Registration {
         // Closing the descriptor does not remove it from epoll if the session is being handed over, because its socket
         // has a second descriptor.
         let _was_never_added = epoll::delete(&self.reactor.epoll, &self.source.socket);
-        self.reactor.sources.write()[token_to_descriptor(self.source.token)] = None;
+        self.reactor.sources.write()[token_to_descriptor(self.source.epoll_token)] = None;
     }
 }
 

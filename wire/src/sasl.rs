@@ -18,7 +18,7 @@ const CHANNEL_BINDING_TYPE: &str = "tls-server-end-point";
 const NONCE_BYTES: usize = 18;
 
 /// The server's stored secret for the user.
-pub struct Secret {
+pub struct ScramSecret {
     /// The verifier that client proofs are checked against. It is a mock if the user has no password.
     pub verifier: Verifier,
     /// Whether authentication must fail regardless of the proof, because the user does not exist or has no currently
@@ -35,7 +35,7 @@ enum ScramState {
 
 /// One SCRAM exchange.
 pub struct ScramExchange {
-    secret: Secret,
+    secret: ScramSecret,
     /// The hash of the server's certificate, for channel binding. `None` if the connection is not encrypted, or no hash
     /// is defined for the certificate.
     channel_binding_data: Option<Vec<u8>>,
@@ -63,7 +63,7 @@ impl ScramExchange {
     /// `08P01` for a mechanism that was not offered.
     pub fn start(
         mechanism: &str,
-        secret: Secret,
+        secret: ScramSecret,
         channel_binding_data: Option<Vec<u8>>,
     ) -> PgResult<ScramExchange> {
         let uses_channel_binding = match mechanism {
@@ -100,7 +100,7 @@ impl ScramExchange {
             ScramState::AwaitingClientFinal { first_bare, server_first, nonce, header } => {
                 let message = self.read_client_final(text, &nonce, &header)?;
                 let auth = [&first_bare, ",", &server_first, ",", message.without_proof].concat();
-                let good = self.verify_proof(&message.proof, auth.as_bytes());
+                let good = self.is_proof_valid(&message.proof, auth.as_bytes());
                 if !good || self.secret.doomed {
                     return Ok(ScramResponse::Failure);
                 }
@@ -237,7 +237,7 @@ impl ScramExchange {
     }
 
     /// Whether the client's proof matches the stored key, which shows that the client has the password.
-    fn verify_proof(&self, proof: &[u8; KEY_BYTES], auth: &[u8]) -> bool {
+    fn is_proof_valid(&self, proof: &[u8; KEY_BYTES], auth: &[u8]) -> bool {
         let stored_key = &self.secret.verifier.stored_key;
         let signature = hmac(stored_key, &[auth]);
         let mut client_key = *proof;
@@ -351,7 +351,8 @@ mod tests {
 
     fn start_exchange(mechanism: &str, doomed: bool, binding: Option<&[u8]>) -> ScramExchange {
         let verifier = Verifier::from_password("pencil", from_base64(SALT).unwrap(), 4096);
-        ScramExchange::start(mechanism, Secret { verifier, doomed }, binding.map(<[u8]>::to_vec)).unwrap()
+        ScramExchange::start(mechanism, ScramSecret { verifier, doomed }, binding.map(<[u8]>::to_vec))
+            .unwrap()
     }
 
     /// The example from RFC 7677, with its server nonce in place of a random one.

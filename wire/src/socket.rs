@@ -77,7 +77,7 @@ impl Socket {
     }
 
     /// Returns a duplicate of the descriptor, which keeps the connection open.
-    pub(crate) fn duplicate(&self) -> io::Result<OwnedFd> {
+    pub(crate) fn duplicate_fd(&self) -> io::Result<OwnedFd> {
         self.0.registration.as_fd().try_clone_to_owned()
     }
 

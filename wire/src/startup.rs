@@ -33,7 +33,7 @@ pub enum InitialRequest {
         secret: CancelSecret,
     },
     /// Start TLS. The server has already agreed to it.
-    Tls,
+    StartTls,
     /// The client disconnected, or was only probing the port.
     Disconnected,
 }
@@ -118,7 +118,7 @@ where
                 let yes = request == SSL_REQUEST_CODE && encryption == TlsAvailability::Offered;
                 stream.write_all(if yes { b"S" } else { b"N" }).await.map_err(connection_lost)?;
                 if yes {
-                    return Ok(InitialRequest::Tls);
+                    return Ok(InitialRequest::StartTls);
                 }
             }
             version => return parse_startup(version, &packet[4..]).map(InitialRequest::Start),
@@ -280,7 +280,7 @@ mod tests {
         let request = packet(SSL_REQUEST_CODE, b"");
         assert_eq!(
             read_request_with_tls(&request, TlsAvailability::Offered).await,
-            (Ok(InitialRequest::Tls), b"S".to_vec())
+            (Ok(InitialRequest::StartTls), b"S".to_vec())
         );
         let (opening, answer) = read_request_with_tls(&request, TlsAvailability::AlreadyActive).await;
         assert_eq!((opening, answer), (Err("unsupported frontend protocol".to_string()), Vec::new()));

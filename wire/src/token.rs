@@ -18,7 +18,7 @@ pub fn issue_token(secret: &str, role: &str, lifetime_s: u64) -> String {
 /// Verifies a token for a role. The error gives the reason, and is safe to send to the client.
 pub(crate) fn verify_token(secret: Option<&str>, role: &str, token: &str) -> Result<(), &'static str> {
     let (head, _) = token.rsplit_once('.').unwrap_or_default();
-    let (issued_s, expiry_s) = parse_validity_s(head).ok_or("the password is not a token")?;
+    let (issued_s, expiry_s) = parse_issue_and_expiry_s(head).ok_or("the password is not a token")?;
     if !secret.is_some_and(|secret| {
         secrets_match(append_signature(secret, role, head).as_bytes(), token.as_bytes())
     }) {
@@ -36,7 +36,7 @@ pub fn secrets_match(expected: &[u8], given: &[u8]) -> bool {
 }
 
 /// Encodes bytes as lower-case hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
+pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -44,10 +44,10 @@ pub fn hex(bytes: &[u8]) -> String {
 pub fn new_secret() -> String {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).expect("the operating system provides randomness");
-    hex(&bytes)
+    to_hex(&bytes)
 }
 
-fn parse_validity_s(head: &str) -> Option<(u64, u64)> {
+fn parse_issue_and_expiry_s(head: &str) -> Option<(u64, u64)> {
     match Vec::from_iter(head.splitn(3, '.'))[..] {
         ["redoubt2", issued, expiry] => issued.parse().ok().zip(expiry.parse().ok()),
         ["redoubt1", expiry] => {
@@ -60,7 +60,7 @@ fn parse_validity_s(head: &str) -> Option<(u64, u64)> {
 fn append_signature(secret: &str, role: &str, head: &str) -> String {
     let head = format!("{head}.");
     let signature = hmac(secret.as_bytes(), &[head.as_bytes(), role.as_bytes()]);
-    head + &hex(&signature)
+    head + &to_hex(&signature)
 }
 
 fn now_s() -> u64 {

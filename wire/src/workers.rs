@@ -34,7 +34,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::{EnterGuard, Runtime};
-use watcher::{Activity, CheckRate};
+use watcher::{CheckRate, PoolActivity};
 
 /// One poll of a connection's task counts as slow if it takes this long. When a slow task runs again, another thread is
 /// woken to poll the sockets meanwhile.
@@ -71,23 +71,23 @@ pub(crate) trait TaskMonitor: Send + Sync + 'static {
 }
 
 /// The worker threads of one server. Dropping this waits for the running tasks, then drops the remaining connections.
-pub struct Workers(Arc<Pool>);
+pub struct Workers(Arc<WorkerPool>);
 
 /// Starts tasks on [`Workers`].
 #[derive(Clone)]
-pub(crate) struct Spawner(Arc<Pool>);
+pub(crate) struct Spawner(Arc<WorkerPool>);
 
-struct Pool {
+struct WorkerPool {
     queues: Queues,
     reactor: Arc<Reactor>,
-    activity: Activity,
-    state: Mutex<State>,
+    activity: PoolActivity,
+    state: Mutex<PoolState>,
     /// How many more threads may take a worker slot and run tasks. It can be negative after the slot limit is lowered.
     /// Changed only under the pool's mutex.
     available_slots: AtomicIsize,
     /// Whether a thread has just been woken or started to run tasks, and has not checked the run queues yet.
     is_thread_starting: AtomicBool,
-    /// Whether the pool is stopping, in which case the stopping thread is waiting on [`Pool::worker_idle`].
+    /// Whether the pool is stopping, in which case the stopping thread is waiting on [`WorkerPool::worker_idle`].
     is_stopping: AtomicBool,
     is_stopped: AtomicBool,
     admission: Arc<AdmissionQueue>,
@@ -102,7 +102,7 @@ struct Pool {
 
 #[derive(Default)]
 #[repr(align(64))]
-struct State {
+struct PoolState {
     tasks: HashMap<u64, async_task::Task<(), Arc<TaskMetadata>>>,
     next_id: u64,
     workers: Vec<Arc<Worker>>,
@@ -134,7 +134,7 @@ struct TaskRun {
 
 thread_local! {
     /// The pool that this thread belongs to, and the thread's state in it.
-    static CURRENT_WORKER: OnceCell<(Arc<Pool>, Arc<Worker>)> = const { OnceCell::new() };
+    static CURRENT_WORKER: OnceCell<(Arc<WorkerPool>, Arc<Worker>)> = const { OnceCell::new() };
     /// The worker slot whose run queue receives the tasks that this thread wakes. It is only set while the thread
     /// dispatches socket events.
     static DISPATCH_TARGET_SLOT: Cell<Option<usize>> = const { Cell::new(None) };
@@ -153,11 +153,16 @@ impl Workers {
         let reactor = Arc::new(Reactor::new()?);
         let mut timers = tokio::runtime::Builder::new_multi_thread();
         let (slot_holders, free_slots) = (vec![None; slots], (0..slots).rev().collect());
-        let pool = Arc::new(Pool {
+        let pool = Arc::new(WorkerPool {
             queues: Queues::new(slots),
             reactor,
-            activity: Activity::default(),
-            state: Mutex::new(State { slot_holders, free_slots, slot_limit: slots, ..State::default() }),
+            activity: PoolActivity::default(),
+            state: Mutex::new(PoolState {
+                slot_holders,
+                free_slots,
+                slot_limit: slots,
+                ..PoolState::default()
+            }),
             available_slots: slots.cast_signed().into(),
             is_thread_starting: false.into(),
             is_stopping: false.into(),
@@ -183,7 +188,7 @@ impl Workers {
 impl Drop for Workers {
     fn drop(&mut self) {
         let deadline = Instant::now() + STOP_TIMEOUT;
-        let is_busy = |state: &mut State| {
+        let is_busy = |state: &mut PoolState| {
             self.0.queues.has_work()
                 || state.workers.len() > state.idle_workers.len() + usize::from(self.0.reactor.has_sleeper())
         };
@@ -251,8 +256,8 @@ impl Spawner {
     }
 }
 
-/// A guard that removes a task from [`State::tasks`], however the task ends.
-struct TaskEntryGuard(Arc<Pool>, u64);
+/// A guard that removes a task from [`PoolState::tasks`], however the task ends.
+struct TaskEntryGuard(Arc<WorkerPool>, u64);
 
 impl Drop for TaskEntryGuard {
     fn drop(&mut self) {
@@ -262,13 +267,13 @@ impl Drop for TaskEntryGuard {
     }
 }
 
-impl State {
+impl PoolState {
     fn current_runs(&self) -> impl Iterator<Item = TaskRun> {
         self.workers.iter().filter_map(|worker| worker.current_run.lock().clone())
     }
 }
 
-impl Pool {
+impl WorkerPool {
     fn schedule(self: &Arc<Self>, runnable: Runnable, info: ScheduleInfo) {
         let dispatching_to = DISPATCH_TARGET_SLOT.get();
         self.queues
@@ -310,7 +315,7 @@ impl Pool {
     /// Runs tasks until the queues are empty, the thread loses its worker slot, or it is time to poll the sockets.
     fn run_tasks(self: &Arc<Self>, worker: &Worker, slot: usize, events: &mut Events) {
         let mut time_us = now_us();
-        while self.queues.runs_since_poll(slot) < RUNS_BETWEEN_POLLS {
+        while self.queues.runs_since_socket_poll(slot) < RUNS_BETWEEN_POLLS {
             let Some(runnable) = self.queues.pop(slot) else { return };
             time_us = self.run_task(worker, slot, runnable, time_us);
             if self.slot_if_within_limit(worker).is_none() {
@@ -333,7 +338,7 @@ impl Pool {
         let (others_wait, is_crowded) =
             (self.queues.has_work(), self.activity.has_concurrent_connections(started_us));
         let for_sockets = is_crowded && job.was_last_run_slow.load(Relaxed);
-        self.queues.count_run(slot, others_wait);
+        self.queues.count_task_run(slot, others_wait);
         if others_wait || for_sockets {
             self.wake_worker_if_needed(for_sockets);
         }
@@ -378,14 +383,14 @@ impl Pool {
     }
 
     fn dispatch(&self, slot: usize, events: &mut Events) {
-        self.queues.record_poll(slot);
+        self.queues.record_socket_poll(slot);
         DISPATCH_TARGET_SLOT.set(Some(slot));
         self.reactor.dispatch(events);
         DISPATCH_TARGET_SLOT.set(None);
     }
 }
 
-impl Drop for Pool {
+impl Drop for WorkerPool {
     fn drop(&mut self) {
         // The last owner may be a task of another runtime, where dropping a runtime normally would panic.
         self.timer_runtime.take().into_iter().for_each(Runtime::shutdown_background);

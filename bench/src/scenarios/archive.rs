@@ -2,14 +2,15 @@
 //! archive is a local directory.
 
 use super::{
-    Scenario, ScenarioRun, ScenarioSize, TPCB_OPTION, create_dir, pause, remove_dir, slowdown_percent, stop,
+    Scenario, ScenarioRun, ScenarioSize, TPCB_OPTION, create_dir, remove_dir, sleep_for, slowdown_percent,
+    stop,
 };
 use crate::peer::{ServerKind, TestedServer, command_output};
 use std::process::Command;
 use std::time::Duration;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "archive", size: ScenarioSize { seconds: 20, rounds: 2, scale: 10 }, measure };
+    Scenario { name: "archive", default_size: ScenarioSize { seconds: 20, rounds: 2, scale: 10 }, measure };
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     measure_throughput(run)?;
@@ -18,14 +19,14 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let before = primary.run_sql(run.suite, "SELECT pg_current_wal_lsn()")?;
     let load = run.start_background_load(primary.port())?;
     let seconds = u64::from(run.size.seconds);
-    pause(Duration::from_secs(seconds));
+    sleep_for(Duration::from_secs(seconds));
     for name in ["s1", "s2", "s3"] {
         run.record_duration("snapshot", |run| {
             run.run_redoubt(&format!("ctl snapshot create {name} -D primary/data"))
         })?;
     }
     measure_clone(run, &format!("clone with {seconds} s of log"))?;
-    pause(Duration::from_secs(4 * seconds));
+    sleep_for(Duration::from_secs(4 * seconds));
     measure_clone(run, &format!("clone with {} s of log", 5 * seconds))?;
     run.run_redoubt("ctl backup create -D primary/data")?;
     measure_clone(run, "clone after a base backup")?;
@@ -58,9 +59,9 @@ fn measure_throughput(run: &mut ScenarioRun<'_>) -> Result<(), String> {
             remove_dir(&run.home.join(mode))?;
         }
     }
-    run.record("TPC-B without the archive, tps", &off);
-    run.record("TPC-B with the archive, tps", &on);
-    run.record("cost of the archive, %", &[slowdown_percent(&on, &off)]);
+    run.record_metric("TPC-B without the archive, tps", &off);
+    run.record_metric("TPC-B with the archive, tps", &on);
+    run.record_metric("cost of the archive, %", &[slowdown_percent(&on, &off)]);
     Ok(())
 }
 
@@ -71,9 +72,9 @@ fn measure_clone(run: &mut ScenarioRun<'_>, name: &str) -> Result<(), String> {
     let mut find = Command::new("find");
     find.arg(run.home.join("clone")).args(["-type", "f", "-links", "1", "-printf", "%k\n"]);
     let own_kb: f64 = command_output(&mut find)?.lines().filter_map(|kb| kb.parse::<f64>().ok()).sum();
-    run.record(&format!("{name}, its own space, MiB"), &[own_kb / 1024.0]);
+    run.record_metric(&format!("{name}, its own space, MiB"), &[own_kb / 1024.0]);
     let clone = run.record_duration(&format!("{name}, its start"), |run| {
-        run.start(ServerKind::Embedded, "clone", &[])
+        run.start_server(ServerKind::Embedded, "clone", &[])
     })?;
     run.record_duration(&format!("{name}, its first scan"), |run| {
         clone.run_sql(run.suite, "SELECT sum(abalance) FROM pgbench_accounts")
@@ -87,7 +88,7 @@ fn measure_standby(run: &mut ScenarioRun<'_>, primary: TestedServer) -> Result<(
     primary.run_sql(run.suite, "SELECT pg_reload_conf()")?;
     create_dir(&run.home.join("standby"))?;
     run.run_redoubt("restore --standby --from primary/data -D standby/data")?;
-    let standby = run.start(ServerKind::Embedded, "standby", &[])?;
+    let standby = run.start_server(ServerKind::Embedded, "standby", &[])?;
     run.record_replica_lag(
         "a standby, archived every 200 ms",
         primary.port(),

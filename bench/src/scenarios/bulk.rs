@@ -4,7 +4,7 @@ use super::pair::ServerPair;
 use super::{Scenario, ScenarioRun, ScenarioSize};
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "bulk", size: ScenarioSize { seconds: 1, rounds: 3, scale: 10 }, measure };
+    Scenario { name: "bulk", default_size: ScenarioSize { seconds: 1, rounds: 3, scale: 10 }, measure };
 
 const ROWS_PER_SCALE: u32 = 30_000;
 const SETUP_SQL: &str = "DROP TABLE IF EXISTS items, copied;

@@ -10,7 +10,7 @@ use super::{
 use crate::peer::ServerKind;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "costs", size: ScenarioSize { seconds: 4, rounds: 8, scale: 10 }, measure };
+    Scenario { name: "costs", default_size: ScenarioSize { seconds: 4, rounds: 8, scale: 10 }, measure };
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let key = format!("REDOUBT_KEY_COMMAND=echo {}", run.run_redoubt("ctl key new")?);
@@ -43,12 +43,21 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         // The first round is a warm-up.
         let rates = rates.each_ref().map(|rates| &rates[1..]);
         for ((name, _), rates) in variants.iter().zip(rates) {
-            run.record(&format!("{load}, {name}, tps"), rates);
+            run.record_metric(&format!("{load}, {name}, tps"), rates);
         }
         let [baseline, unmonitored, encrypted, cached] = rates;
-        run.record(&format!("{load}, cost of monitoring, %"), &[slowdown_percent(baseline, unmonitored)]);
-        run.record(&format!("{load}, cost of encryption, %"), &[slowdown_percent(encrypted, baseline)]);
-        run.record(&format!("{load}, cost of the column cache, %"), &[slowdown_percent(cached, baseline)]);
+        run.record_metric(
+            &format!("{load}, cost of monitoring, %"),
+            &[slowdown_percent(baseline, unmonitored)],
+        );
+        run.record_metric(
+            &format!("{load}, cost of encryption, %"),
+            &[slowdown_percent(encrypted, baseline)],
+        );
+        run.record_metric(
+            &format!("{load}, cost of the column cache, %"),
+            &[slowdown_percent(cached, baseline)],
+        );
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use redoubt_conformance::{path_arg, project_path};
 use std::process::Command;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "hnsw", size: ScenarioSize { seconds: 3, rounds: 3, scale: 10 }, measure };
+    Scenario { name: "hnsw", default_size: ScenarioSize { seconds: 3, rounds: 3, scale: 10 }, measure };
 
 const VECTORS_PER_SCALE: usize = 2000;
 const QUERY_COUNT: usize = 100;
@@ -26,7 +26,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let pair = ServerPair::start(run, &["maintenance_work_mem=1GB", "enable_seqscan=off", "jit=off"])?;
     install_pgvector(run, pair.0[0].port())?;
     run.run_sql(pair.0[1].port(), "CREATE EXTENSION vector")?;
-    load(run, &pair)?;
+    load_vectors(run, &pair)?;
     let mut builds = Vec::new();
     for round in 0..run.size.rounds {
         pair.run_sql(run, "DROP INDEX IF EXISTS graph")?;
@@ -35,7 +35,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     run.record_comparison("build", "ms", &builds);
     let sizes =
         pair.measure_each(0, |port| query_number(run, port, "SELECT pg_relation_size('graph') / 1e6"))?;
-    run.record("index, PostgreSQL and Redoubt, MB", &sizes);
+    run.record_metric("index, PostgreSQL and Redoubt, MB", &sizes);
     for sql in [search_query("1"), recall_query()] {
         let plans = pair.run_sql(run, &format!("EXPLAIN {sql}"))?;
         if let Some(plan) = plans.iter().find(|plan| !plan.contains("using graph")) {
@@ -50,9 +50,9 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     for percent in RECALLS_PERCENT {
         let name = format!("at a recall of {percent} %");
         let widths = pair.measure_each(0, |port| tune_ef_search(run, port, percent))?;
-        run.record(&format!("{name}, PostgreSQL and Redoubt, ef_search"), &widths);
+        run.record_metric(&format!("{name}, PostgreSQL and Redoubt, ef_search"), &widths);
         let reached = pair.measure_each(0, |port| query_number(run, port, &recall_query()))?;
-        run.record(&format!("{name}, PostgreSQL and Redoubt, % found"), &reached);
+        run.record_metric(&format!("{name}, PostgreSQL and Redoubt, % found"), &reached);
         let rates = (0..run.size.rounds)
             .map(|round| pair.measure_each(round, |port| run.measure_tps(port, &["-f", &script])));
         let rates = rates.collect::<Result<Vec<_>, _>>()?;
@@ -105,7 +105,7 @@ fn install_pgvector(run: &ScenarioRun<'_>, port: u16) -> Result<(), String> {
 }
 
 /// Fills the tables `items` and `queries`, storing each query's exact nearest neighbours with it.
-fn load(run: &ScenarioRun<'_>, pair: &ServerPair) -> Result<(), String> {
+fn load_vectors(run: &ScenarioRun<'_>, pair: &ServerPair) -> Result<(), String> {
     let vectors = generate_vectors(QUERY_COUNT + run.size.scale as usize * VECTORS_PER_SCALE);
     let (queries, items) = vectors.split_at(QUERY_COUNT);
     let queries = (1..)

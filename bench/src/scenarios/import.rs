@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Instant;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "import", size: ScenarioSize { seconds: 0, rounds: 3, scale: 10 }, measure };
+    Scenario { name: "import", default_size: ScenarioSize { seconds: 0, rounds: 3, scale: 10 }, measure };
 
 const CHECK_QUERY: &str = "SELECT count(*), sum(aid), (SELECT count(*) FROM pg_indexes WHERE schemaname = 'public') FROM pgbench_accounts";
 
@@ -44,7 +44,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         remove_dir(&work)?;
     }
     run.record_comparison("schema, rows and indexes", "ms", &copies);
-    run.record("Redoubt's cutover, ms", &cutovers);
+    run.record_metric("Redoubt's cutover, ms", &cutovers);
     Ok(())
 }
 

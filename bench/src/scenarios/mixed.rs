@@ -1,6 +1,8 @@
 //! Measures the latency of TPC-B at a fixed rate while one large job runs concurrently. Each server runs alone.
 
-use super::{Scenario, ScenarioRun, ScenarioSize, TPCB_OPTION, create_dir, pause, remove_dir, wait_until};
+use super::{
+    Scenario, ScenarioRun, ScenarioSize, TPCB_OPTION, create_dir, remove_dir, sleep_for, wait_until,
+};
 use crate::peer::{ServerKind, command_output};
 use crate::processes::OwnedProcess;
 use redoubt_conformance::members::is_running;
@@ -9,7 +11,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "mixed", size: ScenarioSize { seconds: 3, rounds: 1, scale: 10 }, measure };
+    Scenario { name: "mixed", default_size: ScenarioSize { seconds: 3, rounds: 1, scale: 10 }, measure };
 
 const ROWS_PER_SCALE: u32 = 200_000;
 const RATE_OPTION: &str = "--rate=300";
@@ -36,19 +38,19 @@ const JOBS: [(&str, &str); 7] = [
 ];
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
-    for &name in run.peers {
-        measure_peer(run, name, "", &[])?;
+    for &name in run.server_kinds {
+        measure_server(run, name, "", &[])?;
         // The jobs write several times this much log, so coalescing or checkpoints must keep up with them.
         let small_log: &[&str] = match name.is_redoubt() {
             true => &["redoubt.log_size=256MB", "redoubt.log_lazy_size=64MB"],
             false => &["max_wal_size=256MB"],
         };
-        measure_peer(run, name, " with a log of 256 MB", small_log)?;
+        measure_server(run, name, " with a log of 256 MB", small_log)?;
     }
     Ok(())
 }
 
-fn measure_peer(
+fn measure_server(
     run: &mut ScenarioRun<'_>,
     name: ServerKind,
     remark: &str,
@@ -60,7 +62,7 @@ fn measure_peer(
         run.run_sql(peer.port(), SETUP_SQL)?;
         for (job, sql) in JOBS {
             let (time, latencies_us) = run_job_under_load(run, peer.port(), &sql.replace("$rows", &rows))?;
-            run.record(&format!("{name}{remark}, {job}, s"), &[time.as_secs_f64()]);
+            run.record_metric(&format!("{name}{remark}, {job}, s"), &[time.as_secs_f64()]);
             run.record_percentiles(&format!("{name}{remark}, TPC-B beside {job}"), latencies_us);
         }
     }
@@ -77,13 +79,13 @@ fn run_job_under_load(run: &ScenarioRun<'_>, port: u16, sql: &str) -> Result<(Du
     let prefix = format!("--log-prefix={}/log", logs.display());
     let load = run.pgbench_command(port, &[TPCB_OPTION, RATE_OPTION, "-T86400", "-l", &prefix]);
     let load = OwnedProcess::start(load, &run.home.join("load.log"))?;
-    pause(Duration::from_secs(1));
+    sleep_for(Duration::from_secs(1));
     let started = SystemTime::now();
     run.run_sql(port, sql)?;
     let time = started.elapsed().map_err(|error| error.to_string())?;
     let (period, seconds) = (time.max(Duration::from_secs(run.size.seconds.into())), run.size.seconds);
     // pgbench logs only transactions that it has started, so give it time to run the overdue ones.
-    pause(period - time + Duration::from_secs(seconds.into()));
+    sleep_for(period - time + Duration::from_secs(seconds.into()));
     command_output(Command::new("kill").args(["-ALRM", &load.pid().to_string()]))?;
     wait_until("pgbench has ended", 10, || !is_running(load.pid()))?;
     let since_epoch = started.duration_since(SystemTime::UNIX_EPOCH).map_err(|error| error.to_string())?;

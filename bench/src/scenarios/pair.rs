@@ -9,7 +9,7 @@ pub(super) struct ServerPair(pub(super) [TestedServer; 2]);
 
 impl ServerPair {
     pub(super) fn start(run: &ScenarioRun<'_>, settings: &[&str]) -> Result<Self, String> {
-        let start = |name: ServerKind| run.start(name, name.as_str(), settings);
+        let start = |name: ServerKind| run.start_server(name, name.as_str(), settings);
         Ok(Self([start(ServerKind::PgSingle)?, start(ServerKind::Embedded)?]))
     }
 
@@ -47,8 +47,8 @@ impl ScenarioRun<'_> {
         let spreads =
             [spread(|both| both[0]), spread(|both| both[1]), spread(|both| 100.0 * both[1] / both[0])];
         let [Some(theirs), Some(ours), Some(ratio)] = spreads else { return };
-        self.record(&format!("{name}, PostgreSQL and Redoubt, {unit}"), &[theirs.median, ours.median]);
+        self.record_metric(&format!("{name}, PostgreSQL and Redoubt, {unit}"), &[theirs.median, ours.median]);
         let name = format!("{name}, median, least and greatest, % of PostgreSQL's");
-        self.record(&name, &[ratio.median, ratio.min, ratio.max]);
+        self.record_metric(&name, &[ratio.median, ratio.min, ratio.max]);
     }
 }

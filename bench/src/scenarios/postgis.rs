@@ -7,7 +7,7 @@ use crate::peer::{ServerKind, TestedServer};
 use redoubt_conformance::{copy_with_postgis, path_arg};
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "postgis", size: ScenarioSize { seconds: 3, rounds: 3, scale: 100 }, measure };
+    Scenario { name: "postgis", default_size: ScenarioSize { seconds: 3, rounds: 3, scale: 100 }, measure };
 
 const POINTS_PER_SCALE: u32 = 10_000;
 const SETTINGS: [&str; 2] = ["maintenance_work_mem=1GB", "jit=off"];
@@ -54,7 +54,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         &run.home.join("postgres"),
         &SETTINGS.map(String::from),
     )?;
-    let pair = ServerPair([theirs, run.start(ServerKind::Embedded, "redoubt", &SETTINGS)?]);
+    let pair = ServerPair([theirs, run.start_server(ServerKind::Embedded, "redoubt", &SETTINGS)?]);
     pair.run_sql(run, &LOAD_SQL.replace(":points", &(run.size.scale * POINTS_PER_SCALE).to_string()))?;
     pair.run_sql(run, "VACUUM ANALYZE points, areas")?;
     for (name, column) in [("index build", "geom"), ("index build on the globe", "geog")] {

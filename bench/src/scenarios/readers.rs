@@ -10,7 +10,7 @@ use crate::processes::{OwnedProcess, command_killed_on_exit};
 use redoubt_conformance::redoubt_binary;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "readers", size: ScenarioSize { seconds: 20, rounds: 10, scale: 10 }, measure };
+    Scenario { name: "readers", default_size: ScenarioSize { seconds: 20, rounds: 10, scale: 10 }, measure };
 
 const UPDATE_SCRIPT: &str = "\\set aid random(1, 100000 * :scale)\n\
     UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid;\n";
@@ -31,12 +31,12 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
             run.measure_tps(writer, &[SELECT_ONLY_OPTION])?,
             run.measure_tps(reader, &[SELECT_ONLY_OPTION])?,
         ];
-        run.record("select-only on the writer and on a reader, tps", &rates);
+        run.record_metric("select-only on the writer and on a reader, tps", &rates);
     }
     run.measure_tps(other, &warm_up)?;
     let rates =
         [tps_per_core(run, &cluster, &[writer])?, tps_per_core(run, &cluster, &[writer, reader, other])?];
-    run.record("select-only on the writer alone and on all three, tps for each core", &rates);
+    run.record_metric("select-only on the writer alone and on all three, tps for each core", &rates);
 
     let script = run.home.join("update.sql");
     std::fs::write(&script, UPDATE_SCRIPT).map_err(|error| format!("{}: {error}", script.display()))?;
@@ -60,9 +60,9 @@ fn measure_writer_overhead(run: &mut ScenarioRun<'_>, cluster: &TestedServer) ->
         with.push(run.measure_tps(cluster.port(), &[TPCB_OPTION])?);
     }
     // The first round is a warm-up.
-    run.record("TPC-B without readers, tps", &without[1..]);
-    run.record("TPC-B with two, tps", &with[1..]);
-    run.record("cost of two readers, %", &[slowdown_percent(&with[1..], &without[1..])]);
+    run.record_metric("TPC-B without readers, tps", &without[1..]);
+    run.record_metric("TPC-B with two, tps", &with[1..]);
+    run.record_metric("cost of two readers, %", &[slowdown_percent(&with[1..], &without[1..])]);
     Ok(())
 }
 

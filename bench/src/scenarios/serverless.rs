@@ -2,15 +2,19 @@
 //! released afterwards.
 
 use super::{
-    POINT_QUERY, SELECT_ONLY_OPTION, Scenario, ScenarioRun, ScenarioSize, member_pid, pause, stop, wait_until,
+    POINT_QUERY, SELECT_ONLY_OPTION, Scenario, ScenarioRun, ScenarioSize, member_pid, sleep_for, stop,
+    wait_until,
 };
 use crate::accounting;
 use crate::peer::{ServerKind, TestedServer};
 use redoubt_conformance::members::cluster_status;
 use std::time::{Duration, Instant};
 
-pub const SCENARIO: Scenario =
-    Scenario { name: "serverless", size: ScenarioSize { seconds: 3, rounds: 100, scale: 100 }, measure };
+pub const SCENARIO: Scenario = Scenario {
+    name: "serverless",
+    default_size: ScenarioSize { seconds: 3, rounds: 100, scale: 100 },
+    measure,
+};
 
 /// The length of the load period, in multiples of the scenario's duration. `IDLE_INTERVALS` gives the length of the
 /// idle period that follows, in the same unit.
@@ -34,19 +38,19 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         stop(peer)?;
         let settings =
             ["redoubt.max_capacity=4", "redoubt.prewarm=off", &format!("redoubt.min_capacity={min}")];
-        peer = run.start(ServerKind::MultiProcess, "cluster", &settings)?;
+        peer = run.start_server(ServerKind::MultiProcess, "cluster", &settings)?;
         let before = memory_mib(&peer)?;
         let rates = (0..LOAD_INTERVALS).map(|_| run.measure_tps(peer.port(), &[SELECT_ONLY_OPTION]));
         let rates = rates.collect::<Result<Vec<_>, _>>()?;
-        run.record(&format!("from {min} to 4 units, select-only in consecutive loads, tps"), &rates);
-        run.record(
+        run.record_metric(&format!("from {min} to 4 units, select-only in consecutive loads, tps"), &rates);
+        run.record_metric(
             &format!("from {min} to 4 units, memory before and after, MiB"),
             &[before, memory_mib(&peer)?],
         );
     }
     let seconds = IDLE_INTERVALS * run.size.seconds;
-    pause(Duration::from_secs(seconds.into()));
-    run.record(&format!("memory {seconds} s later, MiB"), &[memory_mib(&peer)?]);
+    sleep_for(Duration::from_secs(seconds.into()));
+    run.record_metric(&format!("memory {seconds} s later, MiB"), &[memory_mib(&peer)?]);
     Ok(())
 }
 

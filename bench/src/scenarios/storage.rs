@@ -1,12 +1,14 @@
 //! Measures 256 clients on more data than fits in memory. Each server runs alone, and Redoubt has archiving on.
 
-use super::{SELECT_ONLY_OPTION, Scenario, ScenarioRun, ScenarioSize, TPCB_OPTION, mean, pause, remove_dir};
+use super::{
+    SELECT_ONLY_OPTION, Scenario, ScenarioRun, ScenarioSize, TPCB_OPTION, mean, remove_dir, sleep_for,
+};
 use crate::accounting::resource_usage;
 use crate::balloon::MemoryBalloon;
 use crate::peer::{ServerKind, TestedServer, command_output};
 use crate::pgbench;
 use crate::sustained::SMALL_CACHE_KB_PER_SCALE;
-use redoubt_conformance::disk::{device_reads, device_written_bytes};
+use redoubt_conformance::disk::{device_read_counts, device_written_bytes};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -14,7 +16,7 @@ use std::process::Command;
 use std::time::Duration;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "storage", size: ScenarioSize { seconds: 60, rounds: 10, scale: 200 }, measure };
+    Scenario { name: "storage", default_size: ScenarioSize { seconds: 60, rounds: 10, scale: 200 }, measure };
 
 /// Each Redoubt configuration with the PostgreSQL configuration that it is compared with.
 const COMPARED_SERVERS: [[ServerKind; 2]; 2] =
@@ -41,11 +43,11 @@ pub(super) fn memory_bytes(name: ServerKind, scale: u32) -> u64 {
 }
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
-    let (chosen, mut reads) = (run.peers, [0.0; 2]);
+    let (chosen, mut reads) = (run.server_kinds, [0.0; 2]);
     for pair in COMPARED_SERVERS {
         let mut rates = Vec::new();
         for name in pair.into_iter().filter(|name| chosen.contains(name)) {
-            let loads = measure_peer(run, name)?;
+            let loads = measure_server(run, name)?;
             if name == ServerKind::Embedded {
                 reads = loads.each_ref().map(|load| load.reads_per_transaction);
             }
@@ -53,7 +55,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         }
         if let [ours, theirs] = rates[..] {
             let percent = [0, 1].map(|load| 100.0 * ours[load] / theirs[load]);
-            run.record(&format!("{} against {}: TPC-B and -S, %", pair[0], pair[1]), &percent);
+            run.record_metric(&format!("{} against {}: TPC-B and -S, %", pair[0], pair[1]), &percent);
         }
     }
     if reads.iter().zip(MAX_READS_PER_TRANSACTION).any(|(reads, most)| *reads > most) {
@@ -66,7 +68,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
 
 /// Measures one server. Returns two results: that of TPC-B and that of pgbench's select-only load. The TPC-B result
 /// covers only the second half of the rounds.
-fn measure_peer(run: &mut ScenarioRun<'_>, name: ServerKind) -> Result<[LoadResult; 2], String> {
+fn measure_server(run: &mut ScenarioRun<'_>, name: ServerKind) -> Result<[LoadResult; 2], String> {
     let ScenarioSize { seconds, rounds, scale } = run.size;
     let mut settings = vec![format!("shared_buffers={}kB", SMALL_CACHE_KB_PER_SCALE * scale)];
     settings.extend(name.is_redoubt().then(|| "archive_mode=on".into()));
@@ -75,7 +77,7 @@ fn measure_peer(run: &mut ScenarioRun<'_>, name: ServerKind) -> Result<[LoadResu
     let peer = TestedServer::start(name, run.suite, &home, &settings)?;
     let (load_s, [_, read_kb, written_kb, cpu_us]) =
         measure_costs(&peer, || pgbench::load_realistic_rows(run.suite, peer.port(), scale))?;
-    run.record(
+    run.record_metric(
         &format!("{name}: load, s; of processor time; MB read; written"),
         &[load_s, cpu_us / 1e6, read_kb / 1e3, written_kb / 1e3],
     );
@@ -91,14 +93,17 @@ fn measure_peer(run: &mut ScenarioRun<'_>, name: ServerKind) -> Result<[LoadResu
         reads_per_transaction: settled(|load| load.reads_per_transaction),
     };
     let data_mb = peer.run_sql(run.suite, "SELECT pg_database_size('postgres') / 1e6")?;
-    run.record(&format!("{name}: data, MB"), &[data_mb.parse().map_err(|_| format!("no size: {data_mb}"))?]);
+    run.record_metric(
+        &format!("{name}: data, MB"),
+        &[data_mb.parse().map_err(|_| format!("no size: {data_mb}"))?],
+    );
     record_sizes(run, &peer, "under load");
     run.measure_tps(peer.port(), &[SELECT_ONLY_OPTION, CLIENTS_OPTION])?;
     let reads = measure_load(run, &peer, "-S", SELECT_ONLY_OPTION)?;
     if name.is_redoubt() {
         let wait_s = (seconds * rounds).min(60);
         peer.run_sql(run.suite, "DROP TABLE pgbench_accounts")?;
-        pause(Duration::from_secs(wait_s.into()));
+        sleep_for(Duration::from_secs(wait_s.into()));
         record_sizes(run, &peer, &format!("{wait_s} s after the drop"));
     }
     drop(peer);
@@ -126,7 +131,7 @@ fn measure_base_backups(run: &mut ScenarioRun<'_>, peer: &TestedServer) -> Resul
     let rows = format!("ARRAY(SELECT {} * generate_series(1, 1000))", 100 * run.size.scale);
     peer.run_sql(run.suite, &format!("UPDATE pgbench_accounts SET abalance = 1 WHERE aid = ANY ({rows})"))?;
     let second = create_mb(true)?;
-    run.record(
+    run.record_metric(
         &format!("{}: a base backup, and the next after 1,000 rows changed, MB", peer.name),
         &[first, second],
     );
@@ -141,9 +146,15 @@ fn measure_load(
 ) -> Result<LoadResult, String> {
     let (load, costs) =
         measure_costs(peer, || run.run_load_with_latencies(peer.port(), &[script, CLIENTS_OPTION]))?;
-    run.record(&format!("{}: {name}, tps; p99, ms", peer.name), &[load.tps, load.latency_percentiles_ms[2]]);
+    run.record_metric(
+        &format!("{}: {name}, tps; p99, ms", peer.name),
+        &[load.tps, load.latency_percentiles_ms[2]],
+    );
     let each = costs.map(|cost| cost / load.transactions as f64);
-    run.record(&format!("{}: {name}, for a transaction: reads; kB read; written; us", peer.name), &each);
+    run.record_metric(
+        &format!("{}: {name}, for a transaction: reads; kB read; written; us", peer.name),
+        &each,
+    );
     Ok(LoadResult { tps: load.tps, reads_per_transaction: each[0] })
 }
 
@@ -156,7 +167,7 @@ fn measure_costs<T>(
     let counts = || {
         command_output(Command::new("sync").arg("-f").arg(&peer.home))?;
         let ((reads, read_bytes), written_bytes) =
-            device_reads(&peer.home).zip(device_written_bytes(&peer.home)).ok_or_else(|| {
+            device_read_counts(&peer.home).zip(device_written_bytes(&peer.home)).ok_or_else(|| {
                 format!("{} is on no disk that the kernel counts for; set TMPDIR", peer.home.display())
             })?;
         Ok::<_, String>([
@@ -171,14 +182,14 @@ fn measure_costs<T>(
 }
 
 fn record_sizes(run: &mut ScenarioRun<'_>, peer: &TestedServer, when: &str) {
-    let sizes = sizes_mb(&peer.home);
-    run.record(&format!("{}: directory {when}, MB", peer.name), &[sizes.values().sum()]);
+    let sizes = disk_usage_mb(&peer.home);
+    run.record_metric(&format!("{}: directory {when}, MB", peer.name), &[sizes.values().sum()]);
     let (parts, values): (Vec<_>, Vec<_>) = sizes.into_iter().unzip();
-    run.record(&format!("{}: {} {when}, MB", peer.name, parts.join("; ")), &values);
+    run.record_metric(&format!("{}: {} {when}, MB", peer.name, parts.join("; ")), &values);
 }
 
 /// Returns the allocated disk space by category. It does not use `du`, which fails if files are deleted while it runs.
-fn sizes_mb(home: &Path) -> BTreeMap<&'static str, f64> {
+fn disk_usage_mb(home: &Path) -> BTreeMap<&'static str, f64> {
     const OTHER_FILES_LABEL: &str = "pages and the rest";
     let (mut sizes, mut folders) = (BTreeMap::new(), vec![(home.to_owned(), OTHER_FILES_LABEL)]);
     while let Some((folder, part)) = folders.pop() {

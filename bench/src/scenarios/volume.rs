@@ -8,7 +8,7 @@ use crate::{recovery, repair};
 use redoubt_conformance::members::kill_9;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "volume", size: ScenarioSize { seconds: 5, rounds: 8, scale: 50 }, measure };
+    Scenario { name: "volume", default_size: ScenarioSize { seconds: 5, rounds: 8, scale: 50 }, measure };
 
 /// Settings under which the caches are already full after the first round, and a killed node is not restarted
 /// automatically.
@@ -26,7 +26,7 @@ const CREATE_TABLES_SQL: &str =
 
 fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let ScenarioSize { seconds, rounds, scale } = run.size;
-    let mut peer = run.start(ServerKind::MultiProcess, "redoubt", &SETTINGS)?;
+    let mut peer = run.start_server(ServerKind::MultiProcess, "redoubt", &SETTINGS)?;
     command_output(run.client_command("pgbench", peer.port()).args(["-iq", "-s8"]))?;
     peer.run_sql(run.suite, CREATE_TABLES_SQL)?;
     for round in 1..=rounds {
@@ -37,8 +37,8 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
         })?;
         let data_gb = peer.run_sql(run.suite, "SELECT round(pg_database_size('postgres') / 1e9, 1)")?;
         record_memory(run, &peer, &format!("{data_gb} GB, loaded"))?;
-        let ready_s = recovery::measure(run.suite, &mut peer, seconds, 8)?;
-        run.record(&format!("{data_gb} GB: from kill -9 to an answer, s"), &[ready_s]);
+        let ready_s = recovery::measure_recovery(run.suite, &mut peer, seconds, 8)?;
+        run.record_metric(&format!("{data_gb} GB: from kill -9 to an answer, s"), &[ready_s]);
         record_memory(run, &peer, &format!("{data_gb} GB, started"))?;
     }
     let dir = peer.home.join("data");
@@ -53,7 +53,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
 fn record_memory(run: &mut ScenarioRun<'_>, peer: &TestedServer, when: &str) -> Result<(), String> {
     let nodes = (1..=6).map(|id| member_pid(peer, &format!("node-{id}"))).collect::<Result<Vec<_>, _>>()?;
     let memory_mib = [&[member_pid(peer, "writer")?][..], &nodes].map(|pids| memory_kb(pids) as f64 / 1024.0);
-    run.record(&format!("{when}: memory of the writer; of six nodes, MiB"), &memory_mib);
+    run.record_metric(&format!("{when}: memory of the writer; of six nodes, MiB"), &memory_mib);
     Ok(())
 }
 

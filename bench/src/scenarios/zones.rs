@@ -15,7 +15,7 @@ use redoubt_conformance::{redoubt_binary, unused_port};
 use std::sync::atomic::Ordering;
 
 pub const SCENARIO: Scenario =
-    Scenario { name: "zones", size: ScenarioSize { seconds: 20, rounds: 1, scale: 30 }, measure };
+    Scenario { name: "zones", default_size: ScenarioSize { seconds: 20, rounds: 1, scale: 30 }, measure };
 
 /// Creates a table whose rows compress about as well as a typical application's.
 const CREATE_POSTS_SQL: &str = "CREATE TABLE posts AS SELECT id, md5(id::text)::uuid AS token, to_timestamp(id * 37) AS at,
@@ -31,9 +31,9 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     let _balloon =
         MemoryBalloon::allocate_leaving_bytes(memory_bytes(ServerKind::MultiProcess, run.size.scale))?;
     Network::run_in_namespace(|network| {
-        if run.peers.contains(&ServerKind::MultiProcess) {
+        if run.server_kinds.contains(&ServerKind::MultiProcess) {
             let (port, members) = start_redoubt(run, &cache)?;
-            measure_peer(
+            measure_server(
                 run,
                 network,
                 "redoubt",
@@ -42,13 +42,13 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
             )?;
         }
         for (name, standbys) in [("pg-4-of-6", &[2, 3, 4, 5, 6][..]), ("pg-2-of-3", &[3, 5])] {
-            if run.peers.contains(&ServerKind::PgQuorum) {
+            if run.server_kinds.contains(&ServerKind::PgQuorum) {
                 let (hosts, settings) = (
                     Vec::from_iter(standbys.iter().copied().map(host_address)),
                     [cache.clone(), "listen_addresses=*".into()],
                 );
                 let server = Postgres::start(run.suite, &run.home.join(name), &hosts, &settings)?;
-                measure_peer(run, network, name, server.port(), &server.root_pids())?;
+                measure_server(run, network, name, server.port(), &server.root_pids())?;
             }
         }
         Ok(())
@@ -57,7 +57,7 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
 
 /// Starts a cluster across the zones. Returns the writer's port and the processes of the writer and the nodes.
 fn start_redoubt(run: &ScenarioRun<'_>, cache: &str) -> Result<(u16, Vec<OwnedProcess>), String> {
-    stop(run.start(ServerKind::MultiProcess, "redoubt", &[])?)?;
+    stop(run.start_server(ServerKind::MultiProcess, "redoubt", &[])?)?;
     let (home, port) = (run.home.join("redoubt"), unused_port());
     let start = |words: String| {
         let mut command = command_killed_on_exit();
@@ -73,7 +73,7 @@ fn start_redoubt(run: &ScenarioRun<'_>, cache: &str) -> Result<(u16, Vec<OwnedPr
 }
 
 /// Measures one server. The first of `processes` must be the writer.
-fn measure_peer(
+fn measure_server(
     run: &mut ScenarioRun<'_>,
     network: &Network,
     name: &str,
@@ -135,8 +135,8 @@ fn measure_load(
         .zip(before)
         .map(|(after, before)| after.saturating_sub(before) as f64 / load.transactions as f64);
     let [median, _, p99] = load.latency_percentiles_ms;
-    run.record(&format!("{name}, tps; median and p99, ms"), &[load.tps, median, p99]);
-    run.record(
+    run.record_metric(&format!("{name}, tps; median and p99, ms"), &[load.tps, median, p99]);
+    run.record_metric(
         &format!("{name}, us of the writer and of the copies; bytes inside and between zones"),
         &Vec::from_iter(each),
     );

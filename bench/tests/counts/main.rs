@@ -70,7 +70,7 @@ struct TransactionCost {
 
 impl TransactionCost {
     /// Returns each count's name, its value, and the relative and absolute margins by which it may exceed its limit.
-    fn counts(&self) -> [(&'static str, f64, f64, f64); 6] {
+    fn counts_with_margins(&self) -> [(&'static str, f64, f64, f64); 6] {
         // The counts of write loads depend on timing. A thread may already be asleep when its work arrives, which costs
         // two futex calls. Records that precede a commit may or may not be flushed with the next ones, and each flush
         // allocates its own buffers. Read-only loads are repeatable to within 1 %.
@@ -108,7 +108,7 @@ impl TransactionCost {
 
 /// A snapshot of the counters of both servers.
 struct CounterSnapshot {
-    calls: Option<SyscallCounts>,
+    syscalls: Option<SyscallCounts>,
     log_writes: f64,
     parses: f64,
     plans: f64,
@@ -170,7 +170,7 @@ impl MeasuredServers {
         let [parses, plans, log_writes] = read_metrics(self.metrics_port, names).expect("the server counts");
         let heap = ALLOCATOR.stats();
         CounterSnapshot {
-            calls: self.tracer.as_ref().map(Tracer::calls),
+            syscalls: self.tracer.as_ref().map(Tracer::syscall_counts),
             log_writes,
             parses,
             plans,
@@ -193,7 +193,10 @@ impl MeasuredServers {
         }
         let after = self.read_counters();
         CounterSnapshot {
-            calls: after.calls.zip(before.calls).map(|(after, before)| after.difference_since(&before)),
+            syscalls: after
+                .syscalls
+                .zip(before.syscalls)
+                .map(|(after, before)| after.difference_since(&before)),
             log_writes: after.log_writes - before.log_writes,
             parses: after.parses - before.parses,
             plans: after.plans - before.plans,
@@ -203,7 +206,7 @@ impl MeasuredServers {
     }
 
     /// Returns the cost of one transaction of a load, and a list of its system calls by name.
-    fn cost(&self, load: &str, protocol: &str) -> (TransactionCost, String) {
+    fn transaction_cost(&self, load: &str, protocol: &str) -> (TransactionCost, String) {
         let (short, long) = (
             self.measure_run(load, protocol, SHORT_RUN_TRANSACTIONS),
             self.measure_run(load, protocol, LONG_RUN_TRANSACTIONS),
@@ -211,7 +214,7 @@ impl MeasuredServers {
         let each = |long: f64, short: f64| {
             ((long - short) / f64::from(LONG_RUN_TRANSACTIONS - SHORT_RUN_TRANSACTIONS)).max(0.0)
         };
-        let calls = long.calls.zip(short.calls);
+        let calls = long.syscalls.zip(short.syscalls);
         let calls = calls
             .map(|(long, short)| {
                 long.per_extra_transaction(&short, LONG_RUN_TRANSACTIONS - SHORT_RUN_TRANSACTIONS)
@@ -236,7 +239,7 @@ impl MeasuredServers {
     /// Returns the limits to record: for each count, the maximum over several attempts.
     fn measure_limits(&self) -> Vec<TransactionCost> {
         let of_case = |(load, protocol)| {
-            let counts = (0..MAX_ATTEMPTS).map(|_| self.cost(load, protocol).0);
+            let counts = (0..MAX_ATTEMPTS).map(|_| self.transaction_cost(load, protocol).0);
             counts.reduce(|a, b| a.max_of_each_count(&b)).expect("there are attempts")
         };
         CASES.into_iter().map(of_case).collect()
@@ -250,7 +253,9 @@ fn limits_path() -> PathBuf {
 /// Describes the counts of `cost` that exceed their limits. The result is empty if none does.
 fn describe_excess(cost: &TransactionCost, ceiling: &TransactionCost) -> String {
     let mut out = String::new();
-    for ((name, count, ..), (_, most, share, absolute)) in cost.counts().into_iter().zip(ceiling.counts()) {
+    for ((name, count, ..), (_, most, share, absolute)) in
+        cost.counts_with_margins().into_iter().zip(ceiling.counts_with_margins())
+    {
         if count > most * (1.0 + share) + absolute {
             // Writing to a String cannot fail.
             let _written = writeln!(
@@ -282,7 +287,7 @@ fn transactions_cost_no_more_than_recorded() {
         let ceiling = ceilings.iter().find(|ceiling| ceiling.load == load && ceiling.protocol == protocol);
         let mut last = String::new();
         for _ in 0..MAX_ATTEMPTS {
-            let (cost, calls) = counted.cost(load, protocol);
+            let (cost, calls) = counted.transaction_cost(load, protocol);
             println!("{cost:?}\n    {calls}");
             last = match ceiling {
                 Some(ceiling) => describe_excess(&cost, ceiling),

@@ -103,7 +103,7 @@ impl Tracer {
     }
 
     /// Returns the counts so far.
-    pub fn calls(&self) -> SyscallCounts {
+    pub fn syscall_counts(&self) -> SyscallCounts {
         let read = |(number, count): (usize, &AtomicU64)| (number, count.load(Ordering::SeqCst) as f64);
         SyscallCounts(self.0.iter().enumerate().map(read).filter(|(_, count)| *count > 0.0).collect())
     }

@@ -29,8 +29,8 @@ pub struct PollingClient {
 
 enum ClientConnection {
     Socket(TcpStream, Protocol),
-    Idle(Box<DirectSession>),
-    Running(JoinHandle<Vec<u8>>),
+    DirectIdle(Box<DirectSession>),
+    DirectRunning(JoinHandle<Vec<u8>>),
     Ended,
 }
 
@@ -38,11 +38,14 @@ impl PollingClient {
     /// Connects and runs statements that must succeed.
     pub fn connect(host: &ConnectionHost, port: u16, protocol: Protocol, setup: &[String]) -> PollingClient {
         if protocol == Protocol::Direct {
-            let visitor = ClientInfo::plain(ConnectionSource::Local);
+            let visitor = ClientInfo::without_tls(ConnectionSource::Local);
             let mut direct =
                 host.log_in(&visitor, "postgres", "", AuthProof::Signature, &[]).expect("a session");
             setup.iter().for_each(|sql| drop(execute_direct(&mut direct, sql).expect(sql)));
-            return PollingClient::new(direct.session.process_id(), ClientConnection::Idle(Box::new(direct)));
+            return PollingClient::new(
+                direct.session.process_id(),
+                ClientConnection::DirectIdle(Box::new(direct)),
+            );
         }
         let stream = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
         let mut client = RawClient::from_stream(stream.try_clone().expect("a descriptor"));
@@ -65,7 +68,7 @@ impl PollingClient {
     /// Sends all statements without waiting for responses. A statement's second line, if any, is the data for a COPY.
     pub fn send(&mut self, statements: &[String]) {
         let ClientConnection::Socket(stream, protocol) = &mut self.connection else {
-            let ClientConnection::Idle(mut direct) =
+            let ClientConnection::DirectIdle(mut direct) =
                 std::mem::replace(&mut self.connection, ClientConnection::Ended)
             else {
                 return;
@@ -79,7 +82,7 @@ impl PollingClient {
                 told
             };
             let thread = std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES).spawn(run);
-            self.connection = ClientConnection::Running(thread.expect("a thread"));
+            self.connection = ClientConnection::DirectRunning(thread.expect("a thread"));
             return;
         };
         let mut messages = Vec::new();
@@ -113,7 +116,7 @@ impl PollingClient {
                     _ => ClientConnection::Ended,
                 }
             }
-            ClientConnection::Running(thread) if thread.is_finished() => {
+            ClientConnection::DirectRunning(thread) if thread.is_finished() => {
                 self.received_bytes = thread.join().expect("the session does not panic");
                 ClientConnection::Ended
             }
@@ -154,5 +157,5 @@ fn execute_direct(direct: &mut DirectSession, sql: &str) -> Result<String, Strin
             Ok(())
         })
     });
-    done.map(|done| rows + &done.tag).map_err(|error| error.message().to_owned())
+    done.map(|done| rows + &done.command_tag).map_err(|error| error.message().to_owned())
 }

@@ -33,7 +33,7 @@ fn no_client_learns_of_a_commit_before_it_is_durable() {
 #[test]
 fn an_asynchronous_commit_is_acknowledged_at_once_and_seen_by_later_statements() {
     let machine = TestMachine::create(&scratch_dir("asynchronous"));
-    let setup = statements("BEGIN / SET LOCAL synchronous_commit = off / INSERT INTO t VALUES (1)", 0);
+    let setup = split_statements("BEGIN / SET LOCAL synchronous_commit = off / INSERT INTO t VALUES (1)", 0);
     let mut writer = machine.connect(Protocol::Simple, &setup);
     let mut reader = machine.connect(Protocol::Simple, &[]);
     machine.storage.pause_flushes();
@@ -57,7 +57,7 @@ fn transactions_on_one_row_reach_their_commits_without_a_flush() {
     let mut worker = machine.connect(Protocol::Simple, &["BEGIN".into()]);
     machine.storage.pause_flushes();
     for peer in &mut peers {
-        peer.send(&statements(
+        peer.send(&split_statements(
             &format!("BEGIN / {DEPENDENT_UPDATE} / INSERT INTO history VALUES (1) / COMMIT"),
             1,
         ));
@@ -77,13 +77,14 @@ fn a_dependent_transaction_waits_for_changes_of_the_catalogs() {
     let mut machine = TestMachine::create(&scratch_dir("dependent-ddl"));
     query_value(&mut machine.client, "INSERT INTO hot VALUES (1, 0)");
     let setup = format!("BEGIN / CREATE FUNCTION f() RETURNS int RETURN 1 / {DEPENDENT_UPDATE}");
-    let mut peers = [&*setup, "BEGIN"].map(|setup| machine.connect(Protocol::Simple, &statements(setup, 1)));
+    let mut peers =
+        [&*setup, "BEGIN"].map(|setup| machine.connect(Protocol::Simple, &split_statements(setup, 1)));
     machine.storage.pause_flushes();
     for (peer, request) in peers
         .iter_mut()
         .zip(["COMMIT".into(), format!("{DEPENDENT_UPDATE} / INSERT INTO history VALUES (1)")])
     {
-        peer.send(&statements(&request, 1));
+        peer.send(&split_statements(&request, 1));
         wait_until("it has run", || machine.is_waiting_for_flush(peer.pid) || peer.has_full_response());
         assert!(!peer.has_full_response());
     }
@@ -99,7 +100,7 @@ fn copy_to_a_file_waits_for_the_commits_that_its_query_depends_on() {
         [DEPENDENT_UPDATE, &copy].map(|request| (machine.connect(Protocol::Simple, &[]), request));
     machine.storage.pause_flushes();
     for (peer, request) in &mut peers {
-        peer.send(&statements(request, 1));
+        peer.send(&split_statements(request, 1));
         wait_until("it waits for the flush", || machine.is_waiting_for_flush(peer.pid));
     }
     assert_eq!(std::fs::read_to_string(&file).unwrap_or_default(), "");
@@ -127,11 +128,11 @@ fn a_dependent_transaction_waits_before_exporting_data_by_other_means() {
     for (number, way) in ways.into_iter().enumerate() {
         let [mut first, mut second] = [(); 2].map(|()| machine.connect(Protocol::Simple, &[]));
         machine.storage.pause_flushes();
-        first.send(&statements(DEPENDENT_UPDATE, number));
+        first.send(&split_statements(DEPENDENT_UPDATE, number));
         wait_until("it has committed", || machine.is_waiting_for_flush(first.pid));
         // If the session waits for the advisory lock, it has already exported the data.
         let block = format!("DO $$ BEGIN {DEPENDENT_UPDATE}; {way}; PERFORM pg_advisory_lock(1); END $$");
-        second.send(&statements(&block, number));
+        second.send(&split_statements(&block, number));
         let has_left = || machine.server.host.instance.wait_event(second.pid) == Some(("Lock", "advisory"));
         wait_until(way, || machine.is_waiting_for_flush(second.pid) || has_left());
         assert_eq!(has_left(), way == "NULL", "{way}");
@@ -230,15 +231,16 @@ impl TestMachine {
                 query_value(&mut self.client, "SELECT active FROM pg_replication_slots") == "f"
             });
         }
-        let connect =
-            |part: &crate::cases::ClientScript| self.connect(part.protocol, &statements(&part.setup, number));
+        let connect = |part: &crate::cases::ClientScript| {
+            self.connect(part.protocol, &split_statements(&part.setup, number))
+        };
         let mut peers: Vec<_> = case.clients.iter().map(|part| (connect(part), part)).collect();
         let knows = |peer: &mut PollingClient, sign: &str| {
             peer.received_text().contains(&sign.replace('#', &number.to_string()))
         };
         self.storage.pause_flushes();
         for (peer, part) in &mut peers {
-            peer.send(&statements(&part.request, number));
+            peer.send(&split_statements(&part.request, number));
             wait_until(&what, || {
                 // The session may be blocked on the row lock of a transaction that is itself waiting before its COMMIT.
                 let is_blocked = matches!(self.server.host.instance.wait_event(peer.pid), Some(("Lock", _)));
@@ -264,7 +266,7 @@ impl TestMachine {
             wait_until(&what, || {
                 // A plain query may have seen the state before the commit, so repeat it.
                 if peer.has_full_response() && !knows(peer, sign) {
-                    peer.send(&statements(&part.request, number));
+                    peer.send(&split_statements(&part.request, number));
                 }
                 knows(peer, sign)
             });
@@ -312,7 +314,7 @@ impl Drop for TestMachine {
     }
 }
 
-fn statements(text: &str, number: usize) -> Vec<String> {
+fn split_statements(text: &str, number: usize) -> Vec<String> {
     text.split(" / ").filter(|sql| !sql.is_empty()).map(|sql| sql.replace('#', &number.to_string())).collect()
 }
 

@@ -178,7 +178,7 @@ fn last_statement(file: &FileRun) -> String {
 fn write_passing_lists(suite: &Suite, score: &Score) -> Result<(), String> {
     let list = |names: Vec<&str>| names.into_iter().map(|name| format!("{name}\n")).collect::<String>();
     let files = score.files.iter().filter(|file| file.passed).map(|file| file.name.as_str()).collect();
-    let specs = score.specs.iter().filter(|spec| spec.1).map(|spec| spec.0.as_str()).collect();
+    let specs = score.spec_results.iter().filter(|spec| spec.1).map(|spec| spec.0.as_str()).collect();
     write_report_file(suite, "passing/files", &list(files))?;
     write_report_file(suite, "passing/specs", &list(specs))
 }
@@ -200,7 +200,7 @@ fn run_named_files(names: &[String]) -> Result<(), String> {
             let verdict = if run.passed { "passes" } else { "does not pass" };
             println!("{name}: {verdict}{}", if run.hung { ", HANGS" } else { "" });
         }
-        print!("{}", isolation.differences());
+        print!("{}", isolation.regression_diffs());
     }
     if names.is_empty() {
         return Ok(());

@@ -19,7 +19,8 @@ use redoubt_conformance::generators::{
 };
 use redoubt_conformance::{
     BLOCK_COUNT_SETTINGS, ComparisonTally, ExecutorProxy, Suite, SwitchoverProxy, TestServer,
-    block_read_report, old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port, unused_ports,
+    block_read_report, old_directory, readable_copy, redoubt_binary, scratch_dir, unused_port,
+    unused_port_range,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -46,13 +47,13 @@ struct Options {
 
 /// The configuration in which Redoubt is started for a seed.
 enum Deployment {
-    New,
+    FreshDirectory,
     WithReplicas,
     /// Redoubt starts on this archived data directory from an earlier release.
     OldDirectory(PathBuf),
     WithSwitchovers {
         seed: u64,
-        interval: usize,
+        mean_request_interval: usize,
     },
 }
 
@@ -67,8 +68,9 @@ impl Options {
     /// Returns the server setup that the options require, if any: one with switchovers, or one on an earlier release's
     /// data directory.
     fn deployment(&self, seed: u64) -> Option<Deployment> {
-        let switching =
-            self.switchover_interval.map(|interval| Deployment::WithSwitchovers { seed, interval });
+        let switching = self
+            .switchover_interval
+            .map(|mean_request_interval| Deployment::WithSwitchovers { seed, mean_request_interval });
         switching.or_else(|| self.old_directory.clone().map(Deployment::OldDirectory))
     }
 }
@@ -138,7 +140,7 @@ fn run(options: &Options) -> Result<bool, String> {
         &suite,
         redoubt_binary(),
         home.join("redoubt"),
-        unused_ports(TestServer::PORT_COUNT_WITH_READER),
+        unused_port_range(TestServer::PORT_COUNT_WITH_READER),
     );
     theirs.settings = BLOCK_COUNT_SETTINGS;
     let proxy = options
@@ -168,8 +170,8 @@ fn run(options: &Options) -> Result<bool, String> {
                 .map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))
         };
     if let Some(script) = &options.replay_script {
-        let layout = options.deployment(options.seeds.start).unwrap_or(Deployment::New);
-        clean = on_new_servers("replay", &[], layout, &|servers| generators::replay(servers, script))?;
+        let layout = options.deployment(options.seeds.start).unwrap_or(Deployment::FreshDirectory);
+        clean = on_new_servers("replay", &[], layout, &|servers| generators::replay_script(servers, script))?;
     } else {
         for generator in &options.generators {
             let (started, cases) = (Instant::now(), options.case_count.unwrap_or(generator.default_cases));
@@ -207,7 +209,7 @@ fn deployment_for_seed(seed: u64, suite: &Suite) -> Deployment {
         2 if suite.major_version == 15 => Deployment::OldDirectory(old_directory(
             OLD_DIRECTORIES[seed as usize / 3 % OLD_DIRECTORIES.len()],
         )),
-        _ => Deployment::New,
+        _ => Deployment::FreshDirectory,
     }
 }
 
@@ -218,14 +220,14 @@ fn start_deployment(
 ) -> Result<AuxiliaryServers, String> {
     let mut started = AuxiliaryServers::default();
     match layout {
-        Deployment::New => ours.start_fresh()?,
+        Deployment::FreshDirectory => ours.start_fresh()?,
         Deployment::WithReplicas => started.standby = Some(ours.start_with_replicas()?),
         Deployment::OldDirectory(packed) => {
             println!("{name}: on {}", packed.display());
             ours.start_from_archived_dir(&packed)?;
         }
-        Deployment::WithSwitchovers { seed, interval } => {
-            started.switchover_proxy = Some(ours.start_with_switchovers(seed, interval)?);
+        Deployment::WithSwitchovers { seed, mean_request_interval } => {
+            started.switchover_proxy = Some(ours.start_with_switchovers(seed, mean_request_interval)?);
         }
     }
     Ok(started)

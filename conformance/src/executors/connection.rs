@@ -69,7 +69,7 @@ struct Connection<'a> {
 }
 
 /// Serves one client until it disconnects.
-pub(super) fn serve(shared: &SharedProxyState, client: TcpStream) -> Result<()> {
+pub(super) fn serve_client(shared: &SharedProxyState, client: TcpStream) -> Result<()> {
     let server = TcpStream::connect((Ipv4Addr::LOCALHOST, shared.upstream_port))?;
     let mut connection = Connection {
         shared,
@@ -144,10 +144,10 @@ impl Connection<'_> {
                 self.run_in_both_executors(&shown, self.transaction_status == b'T')?
             && again[1].error.is_none()
         {
-            self.shared.record(&shown, QueryOutcome::Ran(again));
+            self.shared.record_outcome(&shown, QueryOutcome::Ran(again));
             return Ok(());
         }
-        self.shared.record(text, found);
+        self.shared.record_outcome(text, found);
         Ok(())
     }
 

@@ -54,10 +54,10 @@ impl QueryResult {
         {
             return false;
         }
-        let same = |a: &[Row], b: &[Row]| a.iter().zip(b).all(|(a, b)| self.same_row(a, b));
+        let same = |a: &[Row], b: &[Row]| a.iter().zip(b).all(|(a, b)| self.rows_match(a, b));
         let keys = match order {
             RequiredOrder::Any => Some(Vec::new()),
-            RequiredOrder::By(names) => names.iter().map(|name| self.find_column(name)).collect(),
+            RequiredOrder::ByColumns(names) => names.iter().map(|name| self.find_column(name)).collect(),
             RequiredOrder::Exact => None,
         };
         let Some(keys) = keys else { return same(&self.rows, &other.rows) };
@@ -85,7 +85,7 @@ impl QueryResult {
         named.next().is_none().then_some(at)
     }
 
-    fn same_row(&self, a: &Row, b: &Row) -> bool {
+    fn rows_match(&self, a: &Row, b: &Row) -> bool {
         a.len() == b.len() && a.iter().zip(b).enumerate().all(|(column, (a, b))| self.same_cell(column, a, b))
     }
 
@@ -210,7 +210,7 @@ mod tests {
     #[test]
     fn rows_with_equal_keys_may_come_in_any_order() {
         let check = |a: &[&[&str]], b: &[&[&str]], key: &str, expect: bool| {
-            let order = RequiredOrder::By(vec![key.to_string()]);
+            let order = RequiredOrder::ByColumns(vec![key.to_string()]);
             assert_eq!(query_result(a).agrees_with(&query_result(b), &order), expect, "{a:?} {b:?} {key}");
         };
         let rows: &[&[&str]] = &[&["x", "1"], &["x", "2"], &["y", "3"]];

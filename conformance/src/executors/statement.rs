@@ -3,7 +3,7 @@
 /// An iterator over a statement's words and punctuation outside quotes and comments, with their depth in parentheses.
 struct Tokens<'a> {
     rest: &'a str,
-    depth: usize,
+    nesting_depth: usize,
 }
 
 /// A word (in lower case) or a single punctuation character, with its depth in parentheses.
@@ -11,7 +11,7 @@ type Token = (String, usize);
 
 impl<'a> Tokens<'a> {
     fn new(text: &'a str) -> Tokens<'a> {
-        Tokens { rest: text, depth: 0 }
+        Tokens { rest: text, nesting_depth: 0 }
     }
 
     /// Skips up to and including the next occurrence of `end`.
@@ -86,7 +86,7 @@ impl Iterator for Tokens<'_> {
             } else if first == '\'' || first == '"' {
                 self.rest = &self.rest[1..];
                 self.skip_quoted(first, false);
-                return Some((first.to_string(), self.depth));
+                return Some((first.to_string(), self.nesting_depth));
             } else if first.is_alphabetic() || first == '_' {
                 let length = self
                     .rest
@@ -98,15 +98,15 @@ impl Iterator for Tokens<'_> {
                     self.rest = &self.rest[1..];
                     self.skip_quoted('\'', true);
                 }
-                return Some((word, self.depth));
+                return Some((word, self.nesting_depth));
             } else {
                 self.rest = &self.rest[first.len_utf8()..];
                 match first {
-                    '(' => self.depth += 1,
-                    ')' => self.depth = self.depth.saturating_sub(1),
+                    '(' => self.nesting_depth += 1,
+                    ')' => self.nesting_depth = self.nesting_depth.saturating_sub(1),
                     _ => {}
                 }
-                return Some((first.to_string(), self.depth));
+                return Some((first.to_string(), self.nesting_depth));
             }
         }
     }
@@ -125,7 +125,7 @@ pub(super) fn is_multi_statement(text: &str) -> bool {
 }
 
 /// Whether the query has a top-level FROM clause, or is a TABLE command.
-pub(super) fn has_from(text: &str) -> bool {
+pub(super) fn has_from_clause(text: &str) -> bool {
     Tokens::new(text).any(|(token, depth)| depth == 0 && ["from", "table"].contains(&token.as_str()))
 }
 
@@ -136,7 +136,7 @@ pub(super) enum RequiredOrder {
     Any,
     /// The rows are sorted by these result columns, given by name or number. Rows that are equal in them may be in any
     /// order.
-    By(Vec<String>),
+    ByColumns(Vec<String>),
     /// The rows are sorted by expressions other than result columns, so the two compared results must have exactly the
     /// same order.
     Exact,
@@ -156,7 +156,7 @@ pub(super) fn required_order(text: &str) -> RequiredOrder {
     let before: Vec<&str> = top[..at].iter().map(|(token, _)| token.as_str()).collect();
     let columns: Option<Vec<String>> =
         keys.split(|token| *token == ",").map(|key| result_column_for_key(key, &before)).collect();
-    columns.map_or(RequiredOrder::Exact, RequiredOrder::By)
+    columns.map_or(RequiredOrder::Exact, RequiredOrder::ByColumns)
 }
 
 /// Returns the query with its ORDER BY expressions added as result columns, so that ties are visible. Returns `None` if
@@ -242,7 +242,8 @@ mod tests {
 
     #[test]
     fn order_by_keys_resolve_to_columns_or_require_an_exact_order() {
-        let by = |names: &[&str]| RequiredOrder::By(names.iter().map(|name| name.to_string()).collect());
+        let by =
+            |names: &[&str]| RequiredOrder::ByColumns(names.iter().map(|name| name.to_string()).collect());
         let check = |text: &str, expect: RequiredOrder| assert_eq!(required_order(text), expect, "{text}");
         check("select a from t", RequiredOrder::Any);
         check("select a, b from t order by a desc nulls last, t.b limit 3", by(&["a", "b"]));

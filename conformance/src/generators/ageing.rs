@@ -178,7 +178,7 @@ impl TableAger {
         let Some(subscriber) = self.subscriber.take() else { return Ok(()) };
         self.subscription_step += SUBSCRIPTION_PERIOD_STEPS;
         *tally.ageing_counts.entry("subscriber").or_default() +=
-            subscriber.finish(&mut self.sessions.redoubt)?;
+            subscriber.finish_and_compare(&mut self.sessions.redoubt)?;
         tally.ageing_history.push("-- the subscription ends".into());
         Ok(())
     }
@@ -226,7 +226,7 @@ impl TableAger {
     fn run_on_redoubt(&mut self, step: Step, tally: &mut ComparisonTally) -> Result<(), String> {
         let answer = run_statement(&mut self.sessions.redoubt, &step.sql);
         tally.ageing_history.push(step.sql.clone());
-        if !are_both_violations(&step.response, &answer) {
+        if !are_both_violation_errors(&step.response, &answer) {
             match compare_responses(&step.response, &answer, rows_and_tags) {
                 Comparison::Same => *tally.ageing_counts.entry(step.kind.name).or_default() += 1,
                 Comparison::BothFailed => {}
@@ -253,7 +253,7 @@ impl TableAger {
 
 /// Whether both responses are violations of a constraint, policy or limit. The errors may differ, because either of
 /// several violating rows may be reached first.
-pub(super) fn are_both_violations(theirs: &[Message], ours: &[Message]) -> bool {
+pub(super) fn are_both_violation_errors(theirs: &[Message], ours: &[Message]) -> bool {
     let classes = ["22", "23", "44", "42501", PROGRAM_LIMIT_EXCEEDED];
     [theirs, ours].into_iter().all(|answer| {
         first_error(answer).is_some_and(|error| classes.iter().any(|class| error.starts_with(class)))

@@ -3,7 +3,7 @@
 //! order: a target row joins at most one source row, and keys only change to unused values.
 
 use super::ageing::steps::{INTEGER_WIDENING_STEPS, STRICT_POLICY_STEPS};
-use super::ageing::{DISCARD_PLANS_SQL, DRAIN_TRIGGER_LOG_SQL, are_both_violations};
+use super::ageing::{DISCARD_PLANS_SQL, DRAIN_TRIGGER_LOG_SQL, are_both_violation_errors};
 use super::{Generator, PlannerSwitches, ReplicaChecker, Servers, TableAger};
 use crate::SeededRng;
 use crate::raw_client::Message;
@@ -15,7 +15,7 @@ pub const GENERATOR: Generator = Generator { name: "changes", default_cases: 100
 
 /// The number of statements after which the tables are refilled.
 const STATEMENTS_PER_REFILL: usize = 10;
-const STATEMENTS_PER_AGEING: usize = 5;
+const STATEMENTS_PER_SCHEMA_CHANGE: usize = 5;
 /// The target tables. Referenced tables come first.
 const TABLES: &[&str] = &[
     "plain",
@@ -56,13 +56,13 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
     ageing.age_each_table(&["source"], tally)?;
     let mut switches = PlannerSwitches::new(servers, seed);
     let mut replicas = ReplicaChecker::new(servers, seed)?;
-    while tally.total() < cases {
+    while tally.total_comparisons() < cases {
         let mut history = switches.random_settings() + &changes.refill_sql();
         both.execute(&switches.reset_sql())?;
         both.execute(&history)?;
         changes.aged_table = *changes.rng.pick(TABLES);
         for step in 0..STATEMENTS_PER_REFILL {
-            if step % STATEMENTS_PER_AGEING == 0 {
+            if step % STATEMENTS_PER_SCHEMA_CHANGE == 0 {
                 let known = tally.ageing_history.len();
                 ageing.age_each_table(&[changes.aged_table], tally)?;
                 history.extend(tally.ageing_history[known..].iter().map(|step| format!(";\n  {step}")));
@@ -105,14 +105,14 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
 
 fn run_and_compare(both: &mut SessionPair, statement: &str) -> Result<Comparison, String> {
     let [theirs, ours] = both.query_both(statement)?;
-    Ok(if are_both_violations(&theirs, &ours) {
+    Ok(if are_both_violation_errors(&theirs, &ours) {
         Comparison::BothFailed
     } else {
-        compare_responses(&theirs, &ours, rows_and_tags)
+        compare_responses(&theirs, &ours, rows_and_command_tags)
     })
 }
 
-fn rows_and_tags(messages: &[Message]) -> Vec<String> {
+fn rows_and_command_tags(messages: &[Message]) -> Vec<String> {
     let tags = messages.iter().filter(|message| message.kind == b'C');
     let tags = tags.map(|tag| String::from_utf8_lossy(&tag.body).replace('\0', ""));
     tags.chain(sorted_rows(messages)).collect()

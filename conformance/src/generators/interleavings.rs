@@ -34,15 +34,20 @@ struct InterleavingRun {
     /// The steps of the current case.
     script: Vec<String>,
     /// The first comparison in the current case in which the servers' results were not the same.
-    verdict: Comparison,
+    first_mismatch: Comparison,
 }
 
 fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) -> Result<(), String> {
     let observer = SessionPair::new(servers, TABLES_SQL)?;
     let sessions = [(); 2].map(|()| [servers.postgres_port, servers.redoubt_port].map(Session::open));
     let replicas = ReplicaChecker::new(servers, seed)?;
-    let mut run =
-        InterleavingRun { observer, sessions, replicas, script: Vec::new(), verdict: Comparison::Same };
+    let mut run = InterleavingRun {
+        observer,
+        sessions,
+        replicas,
+        script: Vec::new(),
+        first_mismatch: Comparison::Same,
+    };
     let (mut seeds, mut ageing) =
         (SeededRng::new(seed), TableAger::new(servers, seed, &[&INTEGER_WIDENING_STEPS])?);
     ageing.age_each_table(&["member", "rate"], tally)?;
@@ -58,7 +63,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         run.script.extend((!settings.is_empty()).then(|| format!("both: {settings}")));
         run.run_case(&mut SeededRng::new(seeds.below(usize::MAX) as u64), &mut ageing, tally)?;
         let script = std::mem::take(&mut run.script).join("\n");
-        tally.record(&script, std::mem::replace(&mut run.verdict, Comparison::Same));
+        tally.record(&script, std::mem::replace(&mut run.first_mismatch, Comparison::Same));
     }
     ageing.unsubscribe(tally)
 }
@@ -99,7 +104,7 @@ impl InterleavingRun {
         }
         let contents = format!("{}; {DRAIN_TRIGGER_LOG_SQL}", subject.contents_query());
         let tables = self.observer.compare_query(&contents, sorted_rows)?;
-        self.verdict.keep_first(&contents, tables);
+        self.first_mismatch.keep_first(&contents, tables);
         self.replicas.check_now(
             &subject.contents_query(),
             "after interleaved transactions",
@@ -128,7 +133,7 @@ impl InterleavingRun {
         // Whether a statement fails before or after it waits depends on the order of its rows.
         if self.compare_responses(who, statement)? && waits[0] != waits[1] {
             let name = if waits[0] { "PostgreSQL" } else { "Redoubt" };
-            self.verdict.keep_first(statement, Comparison::Different(format!("only {name} waits")));
+            self.first_mismatch.keep_first(statement, Comparison::Different(format!("only {name} waits")));
         }
         Ok(has_waited)
     }
@@ -147,7 +152,7 @@ impl InterleavingRun {
             }
             _ => compare_responses(&theirs, &ours, rows_and_tags),
         };
-        self.verdict.keep_first(statement, outcome);
+        self.first_mismatch.keep_first(statement, outcome);
         Ok(states == [None, None])
     }
 }

@@ -55,10 +55,10 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         (PlannerSwitches::new(servers, seed), TableAger::new(servers, seed, &[])?);
     ageing.sessions.execute("SET search_path = app, public")?;
     for number in 0..cases {
-        let case = case::generate(&mut dice);
+        let case = case::generate_case(&mut dice);
         let mut steps = with_ageing_steps(&mut ageing, case.table_steps, case.command_table, tally)?;
         steps.push(Step::new(
-            SessionRole::Worker,
+            SessionRole::Application,
             &format!("{}SET ROLE {}", switches.random_settings(), ageing.random_role()),
         ));
         steps.extend(case.other_steps);

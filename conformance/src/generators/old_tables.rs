@@ -63,7 +63,7 @@ pub(super) fn write_to_existing_tables(
         }
     }
     ageing.unsubscribe(tally)?;
-    servers.record_corruption(tally, "after the writes to old tables", &[]);
+    servers.check_and_record_corruption(tally, "after the writes to old tables", &[]);
     for table in &tables {
         ageing.run_all_steps_of_kind(table, &MAINTENANCE_STEPS, tally)?;
         ageing.run_all_steps_of_kind(table, &REBUILD_STEPS, tally)?;

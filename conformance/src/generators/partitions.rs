@@ -16,7 +16,7 @@ const QUERIES_PER_SCHEMA: usize = 40;
 const QUERIES_PER_AGEING: usize = 10;
 const TABLE_NAMES: [&str; 3] = ["p", "q", "r"];
 /// The exclusive upper bound of key values.
-const KEY_LIMIT: usize = 12;
+const KEY_VALUE_LIMIT: usize = 12;
 const WEIGHTED_SETTINGS: [(&str, usize); 8] = [
     ("enable_partitionwise_join = on", 90),
     ("enable_partitionwise_aggregate = on", 80),
@@ -103,7 +103,7 @@ fn recreate_table_sql(
     let (salt, indexed) = (rng.below(1000), rng.pick(&["a", "a, b", "c"]));
     text + &format!(
         "DO $$BEGIN FOR i IN 1..30 LOOP BEGIN \
-         INSERT INTO {name} VALUES (round(nullif(abs(hashint4(i + {salt})) % ({KEY_LIMIT} + 1), {KEY_LIMIT}), i % 3), nullif(i % 4, 3), i); \
+         INSERT INTO {name} VALUES (round(nullif(abs(hashint4(i + {salt})) % ({KEY_VALUE_LIMIT} + 1), {KEY_VALUE_LIMIT}), i % 3), nullif(i % 4, 3), i); \
          EXCEPTION WHEN check_violation THEN END; END LOOP; END$$; CREATE INDEX ON {name} ({indexed}); ANALYZE {name}; "
     )
 }
@@ -114,8 +114,8 @@ fn random_bounds(rng: &mut SeededRng, strategy: &str, is_pair: bool) -> Vec<Stri
         return (0..step).map(|at| format!("FOR VALUES WITH (MODULUS {step}, REMAINDER {at})")).collect();
     }
     let second = if is_pair { *rng.pick(&[", 1", ", 1", ", MINVALUE", ", MAXVALUE"]) } else { "" };
-    let with_null = rng.below(KEY_LIMIT / 2) * step;
-    let bounded = (0..KEY_LIMIT).step_by(step).map(|from| {
+    let with_null = rng.below(KEY_VALUE_LIMIT / 2) * step;
+    let bounded = (0..KEY_VALUE_LIMIT).step_by(step).map(|from| {
         if strategy == "RANGE" {
             return format!("FOR VALUES FROM ({from}{second}) TO ({}{second})", from + step);
         }
@@ -168,7 +168,7 @@ fn random_from_item(rng: &mut SeededRng) -> String {
     let table = *rng.pick(&TABLE_NAMES);
     match rng.below(16) {
         0..4 => format!("(SELECT a, b, coalesce(c, 0) c FROM {table} WHERE {})", random_filter(rng, table)),
-        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", rng.below(KEY_LIMIT)),
+        4 => format!("(SELECT * FROM (VALUES ({}, 1, 5)) v(a, b, c))", rng.below(KEY_VALUE_LIMIT)),
         5 | 6 => format!(
             "(SELECT a, b, c FROM {table} WHERE {} UNION ALL SELECT a, b, 1 FROM p)",
             random_filter(rng, table)
@@ -207,5 +207,5 @@ fn random_filter(rng: &mut SeededRng, name: &str) -> String {
         "(@a > #) = false",
         "# > 5",
     ];
-    rng.pick(&forms).replace('@', &format!("{name}.")).replace('#', &rng.below(KEY_LIMIT).to_string())
+    rng.pick(&forms).replace('@', &format!("{name}.")).replace('#', &rng.below(KEY_VALUE_LIMIT).to_string())
 }

@@ -22,7 +22,7 @@ const USE_DATAFUSION_SQL: &str = "SET LOCAL redoubt.executor = datafusion; ";
 /// SQL that makes the planner use DataFusion wherever it can. Used for a query that DataFusion can run only in part.
 const PREFER_DATAFUSION_SQL: &str = "SET LOCAL redoubt.datafusion_above_cost = 0; ";
 /// A statement that makes all earlier log records durable, including those of open transactions.
-const FLUSH_STATEMENT: &str = "COMMENT ON SCHEMA replicas IS 'a mark'";
+const FLUSH_LOG_SQL: &str = "COMMENT ON SCHEMA replicas IS 'a mark'";
 const TABLES_PER_ROUND: usize = 3;
 /// The minimum number of sync points in one round of replica checks. At a sync point, the replicas catch up with the
 /// writer and their results are compared with the writer's. The recorded queries are split into this many sets, and
@@ -255,7 +255,7 @@ impl ReplicaSessions {
     /// some of the recorded queries.
     fn sync_and_compare(&mut self, state: &'static str, tally: &mut ComparisonTally) -> Result<(), String> {
         let unlimited = "SET LOCAL statement_timeout = 0";
-        query_rows(&mut self.writer, &format!("{unlimited}; {FLUSH_STATEMENT}"))?;
+        query_rows(&mut self.writer, &format!("{unlimited}; {FLUSH_LOG_SQL}"))?;
         let lsn = query_rows(&mut self.writer, &format!("{unlimited}; SELECT pg_switch_wal()"))?.concat();
         for statement in ["RESET statement_timeout", &format!("WAIT FOR LSN '{lsn}'"), SESSION_SETTINGS_SQL] {
             query_rows(&mut self.standby, statement)?;

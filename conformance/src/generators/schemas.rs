@@ -267,7 +267,10 @@ impl DdlRunner<'_> {
             }
         }
         self.run_and_compare(DEPARSED_DEFINITIONS_SQL)?;
-        let (ours, theirs) = (dump(servers, servers.redoubt_port)?, dump(servers, servers.postgres_port)?);
+        let (ours, theirs) = (
+            dump_test_schemas(servers, servers.redoubt_port)?,
+            dump_test_schemas(servers, servers.postgres_port)?,
+        );
         self.sessions.execute(CLEAR_SCHEMAS_SQL)?;
         self.script += ";\n-- dumped and restored";
         let restored = compare_responses(
@@ -320,7 +323,7 @@ impl DdlRunner<'_> {
 
 /// Dumps the two test schemas as SQL, without psql's commands. The dump does not empty the search path as pg_dump's
 /// output does, because PostgreSQL cannot schema-qualify the operator of USING or NULLIF.
-fn dump(servers: &Servers, port: u16) -> Result<String, String> {
+fn dump_test_schemas(servers: &Servers, port: u16) -> Result<String, String> {
     Ok(servers
         .dump(port, &["--inserts", "-n", "app|lib"])?
         .split_inclusive('\n')

@@ -87,7 +87,11 @@ fn run(
         tally.record(&script, outcome.verdict());
         if is_aged && outcome.failure.is_none() {
             let tables = probes::tables(&mut ageing.sessions.redoubt)?;
-            servers.record_corruption(tally, &script, &Vec::from_iter(tables.iter().map(String::as_str)));
+            servers.check_and_record_corruption(
+                tally,
+                &script,
+                &Vec::from_iter(tables.iter().map(String::as_str)),
+            );
         }
         for event in outcome.events {
             *tally.event_counts.entry(event).or_default() += 1;

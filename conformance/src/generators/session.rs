@@ -43,7 +43,7 @@ impl Session {
     /// Returns true as soon as the statement blocks on a lock, or false as soon as it finishes.
     pub(super) fn blocks_on_lock(&mut self, observer: &mut RawClient) -> Result<bool, String> {
         let question = format!("SELECT cardinality(pg_blocking_pids({})) > 0", self.pid);
-        while !self.ends_within(POLL_INTERVAL)? {
+        while !self.finishes_within(POLL_INTERVAL)? {
             if rows_as_text(&observer.query(&question)) == ["t"] {
                 return Ok(true);
             }
@@ -51,7 +51,7 @@ impl Session {
         Ok(false)
     }
 
-    pub(super) fn ends_within(&mut self, limit: Duration) -> Result<bool, String> {
+    pub(super) fn finishes_within(&mut self, limit: Duration) -> Result<bool, String> {
         if self.pending_response.is_none() {
             match self.responses.recv_timeout(limit) {
                 Ok(answer) => self.pending_response = Some(answer),

@@ -8,7 +8,7 @@ mod families;
 mod round;
 mod templates;
 
-use super::ageing::{PROGRAM_LIMIT_EXCEEDED, are_both_violations};
+use super::ageing::{PROGRAM_LIMIT_EXCEEDED, are_both_violation_errors};
 use super::{Generator, PlannerSwitches, ReplicaChecker, Servers, TableAger, ViewChecker};
 use crate::ComparisonTally;
 use crate::raw_client::Message;
@@ -58,7 +58,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut ComparisonTally) 
         }
         replicas.run_round(&TABLE_NAMES, tally)?;
         ageing.unsubscribe(tally)?;
-        servers.record_corruption(tally, &tables, &TABLE_NAMES);
+        servers.check_and_record_corruption(tally, &tables, &TABLE_NAMES);
         tally.ageing_history.clear();
         both.execute("DROP TABLE a, b, c")?;
     }
@@ -85,7 +85,7 @@ fn check_statement(
     // An index build may hit either a duplicate or an oversized key first.
     let is_too_long =
         |answer| first_error(answer).is_some_and(|error| error.starts_with(PROGRAM_LIMIT_EXCEEDED));
-    if (is_too_long(&theirs) || is_too_long(&ours)) && are_both_violations(&theirs, &ours) {
+    if (is_too_long(&theirs) || is_too_long(&ours)) && are_both_violation_errors(&theirs, &ours) {
         return Ok((by_rows, Comparison::BothFailed));
     }
     let mut answers = compare_responses(&theirs, &ours, sorted_rows);

@@ -102,11 +102,11 @@ fn split_settings_and_query(text: &str) -> Option<(&str, &str)> {
 
 /// Returns the type, length and type modifier of each result column, as bytes of the RowDescription.
 fn column_types(answer: &[Message]) -> Vec<&[u8]> {
-    const FIELD_BYTES: usize = 18;
+    const FIELD_DESCRIPTION_BYTES: usize = 18;
     let Some(description) = answer.iter().find(|message| message.kind == b'T') else { return Vec::new() };
     let (mut rest, mut types) = (&description.body[2..], Vec::new());
     while let Some(name_end) = rest.iter().position(|byte| *byte == 0) {
-        let (field, after) = rest[name_end + 1..].split_at(FIELD_BYTES);
+        let (field, after) = rest[name_end + 1..].split_at(FIELD_DESCRIPTION_BYTES);
         types.push(&field[6..16]);
         rest = after;
     }

@@ -75,12 +75,12 @@ fn check_backtrack_and_undo(mode: &[&str]) {
 }
 
 #[test]
-fn embedded() {
+fn backtrack_works_in_embedded_mode() {
     check_backtrack_and_undo(&[]);
 }
 
 #[test]
-fn with_processes() {
+fn backtrack_and_undo_work_with_processes() {
     check_backtrack_and_undo(&["--processes"]);
 }
 

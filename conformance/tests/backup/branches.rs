@@ -33,7 +33,9 @@ fn can_stream_from(server: &Server, lsn: &str) -> bool {
     client.read_until_ready();
     client.send(b'Q', format!("START_REPLICATION SLOT s LOGICAL {lsn}\0").as_bytes());
     let answer = client.receive().expect("an answer");
-    assert!(answer.kind == b'W' || answer.field(b'M').is_some_and(|text| text.contains("another branch")));
+    assert!(
+        answer.kind == b'W' || answer.error_field(b'M').is_some_and(|text| text.contains("another branch"))
+    );
     answer.kind == b'W'
 }
 

@@ -54,7 +54,7 @@ fn start(dir: &Path, words: &[&str]) -> Server {
 fn start_with_env(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) -> &mut Command) -> Server {
     // Behind a router, the instances listen on the following ports.
     let has_router = words.contains(&"--processes") || words.iter().any(|word| word.starts_with("--join"));
-    let port = redoubt_conformance::unused_ports(if has_router { 5 } else { 1 });
+    let port = redoubt_conformance::unused_port_range(if has_router { 5 } else { 1 });
     let words = ["archive_mode=on"].iter().chain(words);
     let arguments = words.flat_map(|word| if word.starts_with('-') { vec![*word] } else { vec!["-c", word] });
     let mut command = Server::command(dir, port, &arguments.collect::<Vec<_>>());
@@ -142,7 +142,7 @@ fn archive_objects(folder: &Path, kind: &str) -> Vec<PathBuf> {
 
 /// Commits `sql`, and returns the archived log object that contains the commit. A later object is archived too, so that
 /// the returned one is not the newest.
-fn archive_commit(server: &Server, sql: &str) -> PathBuf {
+fn commit_and_archive(server: &Server, sql: &str) -> PathBuf {
     server.psql(&format!("{sql}; COMMIT; SELECT pg_switch_wal()"));
     let name = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");
     server.psql("COMMENT ON SCHEMA public IS 'later'; COMMIT; SELECT pg_switch_wal()");

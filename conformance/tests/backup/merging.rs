@@ -35,7 +35,7 @@ fn merged_log_serves_restores_snapshots_and_a_standby_that_was_behind() {
 }
 
 #[test]
-fn starts_and_clones_use_the_saved_listing_until_the_store_differs() {
+fn starts_and_clones_use_the_saved_object_listing_until_it_is_stale() {
     let (home, settings) = (DataDir::new("listing"), ["archive_timeout=1h", "autovacuum=off"]);
     let restart = |server: Server| {
         let server = start(&server.kill(), &settings);

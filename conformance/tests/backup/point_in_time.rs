@@ -20,7 +20,7 @@ const CONSISTENCY_CHECK_SQL: &str = "
 
 /// A restore target, recorded while the clients were running.
 struct RecordedPoint {
-    target: [String; 2],
+    target_args: [String; 2],
     /// The numbers of transactions that were seen just before and just after this point.
     history_count_range: std::ops::RangeInclusive<u64>,
 }
@@ -32,7 +32,7 @@ pub(crate) fn pgbench_command(server: &Server, arguments: &[&str]) -> Command {
     command
 }
 
-fn record_point(server: &Server, n: usize) -> RecordedPoint {
+fn record_restore_target(server: &Server, n: usize) -> RecordedPoint {
     let history = || server.psql(HISTORY_COUNT_QUERY).parse::<u64>().expect("a number");
     server.psql(&format!(
         "DROP TABLE IF EXISTS passing; CREATE TABLE passing AS
@@ -49,7 +49,7 @@ fn record_point(server: &Server, n: usize) -> RecordedPoint {
         .clone();
     server.psql(&format!("INSERT INTO marks VALUES ({n})"));
     let value = server.psql(&format!("SELECT {function}; DELETE FROM marks"));
-    RecordedPoint { target: [option.into(), value], history_count_range: before..=history() }
+    RecordedPoint { target_args: [option.into(), value], history_count_range: before..=history() }
 }
 
 fn kill_writer(server: Server, is_embedded: bool) {
@@ -65,15 +65,15 @@ fn kill_writer(server: Server, is_embedded: bool) {
     }
 }
 
-fn env_number(variable: &str) -> Option<usize> {
+fn number_from_env(variable: &str) -> Option<usize> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
 /// Checks restores to three points in time for each of `writers` successive writers. `make moments` checks more points,
 /// at random times in a longer run.
 fn check_recovery_points(mode: &[&str], writers: usize) {
-    let wanted = env_number("BACKUP_MOMENTS").unwrap_or(3 * writers);
-    let longest_pause_ms = (env_number("BACKUP_SECONDS").unwrap_or(0) * 2000 / wanted) as u64;
+    let wanted = number_from_env("BACKUP_MOMENTS").unwrap_or(3 * writers);
+    let longest_pause_ms = (number_from_env("BACKUP_SECONDS").unwrap_or(0) * 2000 / wanted) as u64;
     let home = DataDir::new("moments");
     // The log after a restore point is archived by the next writer, which reads it from the nodes.
     let settings = [
@@ -89,11 +89,11 @@ fn check_recovery_points(mode: &[&str], writers: usize) {
     for writer in 1..=writers {
         let mut clients =
             pgbench_command(&server, &["-n", "-c", "3", "-T", "86400"]).spawn().expect("pgbench runs");
-        moments.push(record_point(&server, moments.len()));
+        moments.push(record_restore_target(&server, moments.len()));
         run_redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
         while moments.len() < wanted * writer / writers {
             server.psql(&format!("SELECT pg_sleep(random() * {longest_pause_ms} / 1000)"));
-            moments.push(record_point(&server, moments.len()));
+            moments.push(record_restore_target(&server, moments.len()));
         }
         kill_writer(server, mode.is_empty());
         clients.wait().expect("pgbench ends");
@@ -105,25 +105,25 @@ fn check_recovery_points(mode: &[&str], writers: usize) {
         (count_backup_entries(&home.0, "windows"), count_backup_entries(&home.0, "base_backups")),
         (1, writers + 1)
     );
-    for (n, RecordedPoint { target, history_count_range }) in moments.iter().enumerate() {
+    for (n, RecordedPoint { target_args, history_count_range }) in moments.iter().enumerate() {
         let answer = query_restored(
             &home.0,
-            &[&target[0], &target[1]],
+            &[&target_args[0], &target_args[1]],
             &format!("{CONSISTENCY_CHECK_SQL}; {HISTORY_COUNT_QUERY}"),
         );
         assert_eq!(
             query_clone(
                 &home.0,
-                &[&target[0], &target[1]],
+                &[&target_args[0], &target_args[1]],
                 &format!("{CONSISTENCY_CHECK_SQL}; {HISTORY_COUNT_QUERY}")
             ),
             answer
         );
         let (checks, found) = answer.rsplit_once('\n').expect("several answers");
-        assert_eq!(checks, format!("{n}|1\n1\n{n}|6000"), "{target:?}");
+        assert_eq!(checks, format!("{n}|1\n1\n{n}|6000"), "{target_args:?}");
         assert!(
             history_count_range.contains(&found.parse().expect("a number")),
-            "{target:?}: {found} of {history_count_range:?}"
+            "{target_args:?}: {found} of {history_count_range:?}"
         );
     }
     assert_eq!(query_restored(&home.0, mode, HISTORY_COUNT_QUERY), last);
@@ -131,12 +131,12 @@ fn check_recovery_points(mode: &[&str], writers: usize) {
 }
 
 #[test]
-fn embedded() {
+fn recovery_points_work_embedded() {
     check_recovery_points(&[], 3);
 }
 
 #[test]
-fn with_processes() {
+fn points_in_time_are_restored_with_separate_processes() {
     check_recovery_points(&["--processes"], 1);
 }
 

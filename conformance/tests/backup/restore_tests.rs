@@ -2,8 +2,8 @@
 //! it.
 
 use crate::{
-    DataDir, archive_commit, archive_folder, archive_objects, count_backup_entries, query_restored, restore,
-    run_redoubt, set_and_reload, start, verify_archive, wait_until,
+    DataDir, archive_folder, archive_objects, commit_and_archive, count_backup_entries, query_restored,
+    restore, run_redoubt, set_and_reload, start, verify_archive, wait_until,
 };
 use redoubt_conformance::members::cluster_status;
 use redoubt_conformance::{Server, read_metrics, unused_port};
@@ -51,7 +51,7 @@ fn a_gap_and_a_damaged_object_are_detected() {
     let home = DataDir::new("drill");
     let server = start(&home.0, &NO_BACKGROUND_WORK_ARGS);
     run_restore_test(&home.0).expect("proven");
-    fs::remove_file(archive_commit(&server, "CREATE TABLE t AS SELECT 7")).expect("removed");
+    fs::remove_file(commit_and_archive(&server, "CREATE TABLE t AS SELECT 7")).expect("removed");
     assert_damage_detected(&home.0, "is missing");
     fs::write(archive_objects(&archive_folder(&home.0), "images").pop().expect("an object"), "rotten")
         .expect("written");
@@ -66,7 +66,7 @@ fn repeated_restore_tests_let_the_base_backup_finish() {
     server.psql(
         "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 30000)",
     );
-    fs::remove_file(archive_commit(&server, "CREATE TABLE u ()")).expect("removed");
+    fs::remove_file(commit_and_archive(&server, "CREATE TABLE u ()")).expect("removed");
     wait_until("one passes", || run_restore_test(&home.0).is_ok());
 }
 
@@ -141,7 +141,7 @@ fn no_snapshot_is_made_of_damaged_objects() {
     let home = DataDir::new("unsound");
     let server = start(&home.0, &NO_BACKGROUND_WORK_ARGS);
     server.psql("SELECT pg_switch_wal()");
-    let log = archive_commit(&server, "CREATE TABLE t ()");
+    let log = commit_and_archive(&server, "CREATE TABLE t ()");
     let others = ["images", "files"].map(|kind| archive_objects(&archive_folder(&home.0), kind).remove(0));
     for path in others.into_iter().chain([log]) {
         let sound = fs::read(&path).expect("an object");
@@ -161,7 +161,7 @@ fn the_loss_of_the_last_objects_is_noticed() {
     let (home, new) = (DataDir::new("cut"), DataDir::new("shorter"));
     let server = start(&home.0, &NO_BACKGROUND_WORK_ARGS);
     server.psql("SELECT pg_switch_wal()");
-    let first_lost = archive_commit(&server, "CREATE TABLE t ()");
+    let first_lost = commit_and_archive(&server, "CREATE TABLE t ()");
     assert_eq!(server.stop(), Some(0));
     let log = archive_objects(&archive_folder(&home.0), "log");
     log.iter().filter(|path| **path >= first_lost).for_each(|path| fs::remove_file(path).expect("removed"));
@@ -174,7 +174,7 @@ fn the_loss_of_the_last_objects_is_noticed_after_a_crash() {
     let (home, whole, new) = (DataDir::new("cut"), DataDir::new("whole"), DataDir::new("shorter"));
     let server = start(&home.0, &NO_BACKGROUND_WORK_ARGS);
     server.psql("SELECT pg_switch_wal()");
-    let (first_lost, archive) = (archive_commit(&server, "CREATE TABLE t ()"), archive_folder(&home.0));
+    let (first_lost, archive) = (commit_and_archive(&server, "CREATE TABLE t ()"), archive_folder(&home.0));
     let owner = || fs::read(archive.join("owner")).expect("an object");
     let before = owner();
     wait_until("a busy writer says how far it is", || {

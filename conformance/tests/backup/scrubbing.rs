@@ -1,7 +1,7 @@
 //! Tests that the writer's scrubber finds damaged archive objects and replaces them.
 
 use crate::{
-    DataDir, archive_commit, archive_folder, archive_objects, count_backup_entries, list_backups,
+    DataDir, archive_folder, archive_objects, commit_and_archive, count_backup_entries, list_backups,
     query_restored, run_redoubt, set_and_reload, start, verify_archive, wait_until,
 };
 use redoubt_conformance::{Server, read_metrics, unused_port};
@@ -44,7 +44,7 @@ fn damaged_images_are_replaced_from_the_volume_in_the_archive_and_its_snapshots(
 fn lost_log_of_a_snapshot_is_restored() {
     let (home, port) = (DataDir::new("snapshot-log"), unused_port());
     let server = start_without_scrubbing(&home, port);
-    let log = archive_commit(&server, "CREATE TABLE t AS SELECT 7");
+    let log = commit_and_archive(&server, "CREATE TABLE t AS SELECT 7");
     server.psql("SELECT redoubt_snapshot('s')");
     fs::remove_file(archive_folder(&home.0).join("snapshots/s/log").join(log.file_name().expect("a name")))
         .expect("removed");
@@ -57,14 +57,14 @@ fn lost_log_of_a_snapshot_is_restored() {
 /// Checks that a damaged log object in the archive is replaced with log from the storage nodes. Nodes retain their log
 /// while writes continue. If they have discarded it anyway, the test tries the next object.
 #[test]
-fn log_is_fetched_from_the_nodes_again() {
+fn a_damaged_log_object_is_fetched_from_the_nodes_again() {
     let (home, port) = (DataDir::new("refetched"), unused_port());
     let server = start_without_scrubbing(&home, port);
     server.psql("CREATE TABLE t (); CREATE TABLE busy ()");
     set_and_reload(&server, "redoubt.archive_scrub_rate", "8MB");
     let damaged = || read_metrics(port, ["redoubt_archive_damaged_total"]).expect("metrics")[0];
     wait_until("a deleted object is back", || {
-        let (before, path) = (damaged(), archive_commit(&server, "INSERT INTO t DEFAULT VALUES"));
+        let (before, path) = (damaged(), commit_and_archive(&server, "INSERT INTO t DEFAULT VALUES"));
         fs::remove_file(&path).expect("removed");
         wait_until("it is missed", || {
             server.psql("INSERT INTO busy DEFAULT VALUES").is_empty() && damaged() > before
@@ -79,7 +79,7 @@ fn log_is_fetched_from_the_nodes_again() {
 fn other_damage_is_followed_by_a_base_backup() {
     let (home, port) = (DataDir::new("rotten"), unused_port());
     let server = start_without_scrubbing(&home, port);
-    fs::remove_file(archive_commit(&server, "CREATE TABLE t AS SELECT 7")).expect("removed");
+    fs::remove_file(commit_and_archive(&server, "CREATE TABLE t AS SELECT 7")).expect("removed");
     // Page 0 has changed since this backup.
     fs::write(&archive_objects(&archive_folder(&home.0), "images")[0], "rotten").expect("written");
     set_and_reload(&server, "redoubt.archive_scrub_rate", "8MB");

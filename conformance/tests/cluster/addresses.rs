@@ -16,7 +16,7 @@ fn http_status(port: u16, path: &str) -> String {
     text.split(' ').nth(1).expect("a status").to_owned()
 }
 
-fn instance_for_conninfo(conninfo: &str) -> String {
+fn query_instance_and_role(conninfo: &str) -> String {
     let output = Command::new("psql")
         .args(["-XAt", "-U", "postgres", "-c", INSTANCE_AND_ROLE_QUERY, conninfo])
         .output()
@@ -34,14 +34,14 @@ fn roles_are_found_before_and_after_a_failover() {
         for conninfo in
             [format!("{both}=read-write"), format!("{both}=primary"), format!("host={sockets} port={port}")]
         {
-            assert_eq!(instance_for_conninfo(&conninfo), format!("instance-{writer}|f"), "{conninfo}");
+            assert_eq!(query_instance_and_role(&conninfo), format!("instance-{writer}|f"), "{conninfo}");
         }
         for conninfo in [
             format!("{both}=read-only"),
             format!("{both}=standby"),
             format!("host={sockets} port={}", port + 1),
         ] {
-            assert_eq!(instance_for_conninfo(&conninfo), format!("instance-{reader}|t"), "{conninfo}");
+            assert_eq!(query_instance_and_role(&conninfo), format!("instance-{reader}|t"), "{conninfo}");
         }
         for (path, expect) in [
             ("/primary", ["200", "503"]),
@@ -76,7 +76,7 @@ fn fifteen_readers_share_the_reader_address() {
     let share = format!(
         "SELECT setting::bigint <= greatest({alone} / 15, 16384) FROM pg_settings WHERE name = 'shared_buffers'"
     );
-    cluster.connect_reader().check(&share, "t");
+    cluster.connect_reader().assert_result(&share, "t");
     cluster.connect_writer().run("CREATE TABLE t AS SELECT 7 AS n");
     let answers: BTreeSet<_> = (0..15)
         .map(|_| cluster.connect_reader().run(&format!("{INSTANCE_AND_ROLE_QUERY}, n FROM t")))
@@ -84,7 +84,7 @@ fn fifteen_readers_share_the_reader_address() {
     assert_eq!(answers, (2..=16).map(|id| format!("instance-{id}|t|7")).collect());
     // The cancel request is routed to the next reader in round-robin order.
     let mut sleeper = cluster.connect_reader();
-    sleeper.send("DO 'BEGIN RAISE NOTICE ''begun''; PERFORM pg_sleep(100); END'");
+    sleeper.send_query("DO 'BEGIN RAISE NOTICE ''begun''; PERFORM pg_sleep(100); END'");
     sleeper.raw.receive();
     RawClient::connect(cluster.server.port + 1).send_bytes(&encode_packet(80_877_102, &sleeper.cancel_key));
     assert_eq!(sleeper.read_result(), Err("57014 canceling statement due to user request".into()));
@@ -97,7 +97,7 @@ fn a_custom_endpoint_routes_only_to_its_instances() {
         vec![format!("--endpoint=reports:{}=instance-3", port + 20), "-credoubt.failover_wait_s=1".into()]
     });
     let port = cluster.server.port + 20;
-    (0..3).for_each(|_| Client::connect(port).check(INSTANCE_AND_ROLE_QUERY, "instance-3|t"));
+    (0..3).for_each(|_| Client::connect(port).assert_result(INSTANCE_AND_ROLE_QUERY, "instance-3|t"));
     members::send_signal(&cluster.server.dir, "instance-3", "-TERM");
     wait("it has stopped", || cluster.instances_with_role("reader").len() == 1);
     assert_eq!(

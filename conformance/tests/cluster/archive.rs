@@ -13,7 +13,7 @@ fn one_recovery_window_spans_changes_of_the_writer() {
     cluster.kill("writer");
     cluster.connect_writer().run("INSERT INTO t VALUES (2)");
     cluster.wait_for_readers();
-    cluster.connect_reader().check("SELECT pg_promote()", "t");
+    cluster.connect_reader().assert_result("SELECT pg_promote()", "t");
     cluster.connect_writer().run("INSERT INTO t VALUES (4)");
     let list = cluster.run("ctl backup list");
     assert!(list.matches("base backup").count() == 1 && list.contains("0 failed attempts"), "{list}");

@@ -19,18 +19,18 @@ fn every_instance_reports_the_topology_to_any_role_before_and_after_a_failover()
     let check = |topology, names: [&str; 2]| {
         for (id, name) in (1..).zip(names) {
             let mut client = cluster.connect_instance(id).after_running("SET ROLE app");
-            client.check(IS_AURORA_QUERY, "t");
+            client.assert_result(IS_AURORA_QUERY, "t");
             wait(topology, || client.run(TOPOLOGY_QUERY) == topology);
-            client.check(WRITER_NAME_QUERY, name);
-            client.check(
+            client.assert_result(WRITER_NAME_QUERY, name);
+            client.assert_result(
                 "SELECT count(highest_lsn_rcvd), pg_backend_pid() < 1e7 FROM aurora_replica_status()",
                 if name.is_empty() { "1|t" } else { "0|t" },
             );
-            client.check(
+            client.assert_result(
                 "SELECT count(*), count(visibility_lag_in_msec) FROM aurora_global_db_instance_status()",
                 "2|1",
             );
-            client.check("SELECT durability_lag_in_msec FROM aurora_global_db_status()", "-1");
+            client.assert_result("SELECT durability_lag_in_msec FROM aurora_global_db_status()", "-1");
         }
     };
     check("instance-1|t|t|t\ninstance-2|f|t|t", ["instance-1", ""]);

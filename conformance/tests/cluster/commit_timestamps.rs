@@ -17,22 +17,22 @@ fn commit_timestamps_are_visible_on_readers_and_after_a_failover() {
     );
     writer.run("BEGIN; INSERT INTO t VALUES (3); SAVEPOINT s; INSERT INTO t VALUES (4); COMMIT");
     let (before, mut reader) = (writer.run(COMMIT_TIMES_QUERY), cluster.connect_reader());
-    reader.check(COMMIT_TIMES_QUERY, &before);
-    reader.check(TIMESTAMP_COUNT_QUERY, "2");
-    reader.check(LAST_COMMIT_QUERY, "3");
+    reader.assert_result(COMMIT_TIMES_QUERY, &before);
+    reader.assert_result(TIMESTAMP_COUNT_QUERY, "2");
+    reader.assert_result(LAST_COMMIT_QUERY, "3");
 
     cluster.kill("writer");
     let mut writer = cluster.connect_writer();
     assert_ne!(writer.run(INSTANCE_AND_ROLE_QUERY), "instance-1|f");
-    writer.check(COMMIT_TIMES_QUERY, &before);
-    writer.check(LAST_COMMIT_QUERY, "3");
+    writer.assert_result(COMMIT_TIMES_QUERY, &before);
+    writer.assert_result(LAST_COMMIT_QUERY, "3");
     writer.run("INSERT INTO t VALUES (5)");
     writer.run("COMMIT PREPARED 'p'");
     let after = writer.run(COMMIT_TIMES_QUERY);
     cluster.wait_for_readers();
     for mut client in [writer, cluster.connect_reader()] {
-        client.check(COMMIT_TIMES_QUERY, &after);
-        client.check(TIMESTAMP_COUNT_QUERY, "5");
-        client.check(LAST_COMMIT_QUERY, "1");
+        client.assert_result(COMMIT_TIMES_QUERY, &after);
+        client.assert_result(TIMESTAMP_COUNT_QUERY, "5");
+        client.assert_result(LAST_COMMIT_QUERY, "1");
     }
 }

@@ -24,10 +24,10 @@ fn a_readers_old_snapshot_keeps_its_rows() {
     ] {
         writer.run(change);
     }
-    reader.check("SELECT id FROM t WHERE n = 1", "1");
-    reader.check("SELECT n FROM t WHERE id = 2", "2");
+    reader.assert_result("SELECT id FROM t WHERE n = 1", "1");
+    reader.assert_result("SELECT n FROM t WHERE id = 2", "2");
     assert!(reader.run("EXPLAIN SELECT n FROM t WHERE id = 2").contains("t_pkey"));
-    reader.check("SELECT count(*) FROM retyped; TABLE m; SELECT last_value FROM s", "2\n1\n5");
+    reader.assert_result("SELECT count(*) FROM retyped; TABLE m; SELECT last_value FROM s", "2\n1\n5");
     assert!(reader.after_running("COMMIT").run("EXPLAIN SELECT id FROM t WHERE n = 1").contains("t_n_idx"));
 }
 
@@ -38,7 +38,7 @@ fn during_reindex(setup: &str, work: impl FnOnce(&mut Client)) {
     let mut client = Client::connect(server.port).after_running(setup);
     let holder = Client::connect(server.port).after_running("BEGIN; TABLE t");
     let mut reindex = Client::connect(server.port);
-    reindex.send("REINDEX INDEX CONCURRENTLY i");
+    reindex.send_query("REINDEX INDEX CONCURRENTLY i");
     wait("it waits", || client.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     work(&mut client);
     holder.after_running("COMMIT");
@@ -52,7 +52,7 @@ fn a_constraint_stays_deferred_while_its_index_is_rebuilt() {
         "CREATE TABLE t (k int CONSTRAINT i UNIQUE INITIALLY DEFERRED, n int); INSERT INTO t VALUES (1, 1)",
         |client| {
             client.run("BEGIN; INSERT INTO t VALUES (1, 2); DELETE FROM t WHERE n = 1; COMMIT");
-            client.send("INSERT INTO t VALUES (1, 3)");
+            client.send_query("INSERT INTO t VALUES (1, 3)");
             assert!(client.read_result().is_err_and(|error| error.starts_with("23505")));
         },
     );

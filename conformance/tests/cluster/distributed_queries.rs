@@ -140,18 +140,18 @@ fn distributed_queries_match_the_row_executor() {
             "{query}"
         );
         let without_files = format!("SET LOCAL temp_file_limit = 1; {query}");
-        spilling.check(&without_files, "53400 temporary file size exceeds temp_file_limit (1kB)");
+        spilling.assert_result(&without_files, "53400 temporary file size exceeds temp_file_limit (1kB)");
     }
     let plan =
         client.run("EXPLAIN (ANALYZE, COSTS off, TIMING off) SELECT count(*) FROM a WHERE id <= 30000");
     assert!(plan.contains("Seq Scan on a (actual rows=10000 loops=3)"), "{plan}");
-    client.check("SELECT sum(1 / (id - 39000)) FROM a", "22012 division by zero");
+    client.assert_result("SELECT sum(1 / (id - 39000)) FROM a", "22012 division by zero");
     assert_eq!(client.reader_count("SELECT count(*) FROM s"), 0);
     client.run("SET redoubt.max_readers_per_query = 2");
     assert_eq!(client.reader_count("SELECT count(*) FROM a"), 2);
     assert_eq!(cluster.retry_count(), 0);
     let endless = "SELECT count(*) FROM a, b, s WHERE a.id + b.id + s.id < 0";
-    client.check(
+    client.assert_result(
         &format!("SET LOCAL statement_timeout = 300; {endless}"),
         "57014 canceling statement due to statement timeout",
     );
@@ -214,13 +214,13 @@ fn readers_use_the_snapshot_of_the_statement() {
         (cluster.connect_writer(), cluster.enable_distribution(cluster.connect_writer()));
     let mut on_reader = cluster.enable_distribution(cluster.connect_instance(2));
     for old in [&mut client, &mut on_reader] {
-        old.check(&format!("BEGIN ISOLATION LEVEL REPEATABLE READ; {SUM_QUERY}"), INITIAL_RESULT);
+        old.assert_result(&format!("BEGIN ISOLATION LEVEL REPEATABLE READ; {SUM_QUERY}"), INITIAL_RESULT);
     }
     writer.run("DELETE FROM a WHERE id % 2 = 0; UPDATE a SET id = 1");
     writer.run("VACUUM a");
-    cluster.enable_distribution(cluster.connect_writer()).check(SUM_QUERY, "20000|20000");
+    cluster.enable_distribution(cluster.connect_writer()).assert_result(SUM_QUERY, "20000|20000");
     for old in [&mut client, &mut on_reader] {
-        old.check(SUM_QUERY, INITIAL_RESULT);
+        old.assert_result(SUM_QUERY, INITIAL_RESULT);
         assert_eq!(old.reader_count(SUM_QUERY), 3);
     }
     assert_eq!(cluster.retry_count(), 0);
@@ -228,7 +228,7 @@ fn readers_use_the_snapshot_of_the_statement() {
     // A reader that started after the snapshot was taken cannot determine which commits came after it.
     cluster.kill("instance-4");
     wait("the new reader has refused the snapshot", || {
-        client.check(SUM_QUERY, INITIAL_RESULT);
+        client.assert_result(SUM_QUERY, INITIAL_RESULT);
         Server::read_log(&cluster.server.dir).contains("the snapshot is too old for the reader")
     });
     client.run("COMMIT");
@@ -236,10 +236,10 @@ fn readers_use_the_snapshot_of_the_statement() {
     // Each commit is visible immediately, however far behind the readers are.
     for round in 1..=30 {
         writer.run("INSERT INTO a VALUES (0)");
-        client.check(SUM_QUERY, &format!("{}|20000", 20000 + round));
+        client.assert_result(SUM_QUERY, &format!("{}|20000", 20000 + round));
     }
     client.run("BEGIN; SET LOCAL redoubt.executor = row; DELETE FROM a WHERE id = 0; SET LOCAL redoubt.executor = datafusion");
-    client.check(SUM_QUERY, "20000|20000");
+    client.assert_result(SUM_QUERY, "20000|20000");
     client.run("ROLLBACK; BEGIN ISOLATION LEVEL SERIALIZABLE");
     assert_eq!(client.reader_count(SUM_QUERY), 0);
 }
@@ -250,7 +250,7 @@ fn a_lost_reader_means_a_retry_or_an_error() {
     let cluster = Cluster::with_tables(&[]);
     let mut client = cluster.enable_distribution(cluster.connect_writer());
     let paused = cluster.pause("instance-3");
-    client.send(COUNT_QUERY);
+    client.send_query(COUNT_QUERY);
     let waiting =
         format!("SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query = '{COUNT_QUERY}'");
     wait("the query has begun", || cluster.server.psql(&waiting) == "1");
@@ -260,13 +260,13 @@ fn a_lost_reader_means_a_retry_or_an_error() {
 
     // This returns far more rows than the buffers between the instances can hold.
     let mut client = cluster.enable_distribution(client);
-    client.send("SELECT repeat(a.t, 20), b.id FROM a JOIN b ON a.n = b.n");
+    client.send_query("SELECT repeat(a.t, 20), b.id FROM a JOIN b ON a.n = b.n");
     while client.raw.receive().expect("a row").kind != b'D' {}
     cluster.kill("instance-2");
     let end = std::iter::from_fn(|| client.raw.receive()).find(|message| message.kind != b'D');
     assert_eq!(end.expect("an error").error_text(), "40001 could not finish the query on the readers");
     client.raw.read_until_ready();
-    client.check(COUNT_QUERY, "40000");
+    client.assert_result(COUNT_QUERY, "40000");
 }
 
 #[test]
@@ -274,6 +274,6 @@ fn a_hung_reader_is_excluded() {
     let cluster = Cluster::with_tables(&["redoubt.writer_lease_ms=8s"]);
     let mut client = cluster.enable_distribution(cluster.connect_writer());
     let _paused = cluster.pause("instance-3");
-    client.check("SELECT count(*) FROM a", "40000");
+    client.assert_result("SELECT count(*) FROM a", "40000");
     assert_eq!(client.reader_count("SELECT count(*) FROM a"), 2);
 }

@@ -17,11 +17,11 @@ fn an_extension_from_files_works_on_a_reader_and_is_updated_there_after_a_failov
     let cluster = Cluster::start(1, &[&format!("redoubt.extension_path={}", path.display())]);
     cluster.connect_writer().run("CREATE EXTENSION shop VERSION '1' CASCADE; CREATE EXTENSION amcheck");
     let checked = "SELECT shop.total(), bt_index_check('shop.rates_pkey', true), count(*) FROM verify_heapam('shop.rates')";
-    cluster.connect_reader().check(checked, "old||0");
+    cluster.connect_reader().assert_result(checked, "old||0");
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
     cluster.connect_writer().run("ALTER EXTENSION shop UPDATE");
     cluster.wait_for_readers();
-    cluster.connect_reader().check(checked, "20||0");
+    cluster.connect_reader().assert_result(checked, "20||0");
 }
 
 /// Checks that a scheduled job takes effect exactly once when the writer dies. Three job runs are interrupted: one
@@ -46,7 +46,7 @@ fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
     cluster.kill("instance-1");
     let runs = "SELECT jobid, status FROM cron.job_run_details ORDER BY jobid, runid";
     wait_for(&cluster, runs, "1|failed\n1|succeeded\n2|succeeded\n3|failed");
-    cluster.connect_writer().check("TABLE t ORDER BY 1", "1\n2\n3");
+    cluster.connect_writer().assert_result("TABLE t ORDER BY 1", "1\n2\n3");
 
     // A planned failover does not wait for a job.
     cluster.wait_for_readers();
@@ -58,7 +58,7 @@ fn a_job_run_takes_effect_once_even_if_the_writer_dies() {
     wait_for(&cluster, "SELECT count(*) FROM cron.job_run_details WHERE status = 'running'", "1");
     assert!(cluster.run("ctl failover").ends_with("is the writer"));
     wait_for(&cluster, runs, "1|failed\n1|succeeded\n1|failed\n1|succeeded\n2|succeeded\n3|failed");
-    cluster.connect_writer().check("TABLE t ORDER BY 1", "1\n2\n3\n4");
+    cluster.connect_writer().assert_result("TABLE t ORDER BY 1", "1\n2\n3\n4");
 }
 
 #[test]

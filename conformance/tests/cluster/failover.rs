@@ -17,20 +17,20 @@ fn a_reader_takes_over_with_its_sessions() {
     writer.run("INSERT INTO t (pad) SELECT repeat('x', 500) FROM generate_series(1, 3000)");
     cluster.kill("writer");
     drop(paused);
-    cluster.connect_writer().check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    cluster.connect_writer().assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     assert_eq!(
         members::member_pid(&cluster.server.dir, "writer"),
         members::member_pid(&cluster.server.dir, "instance-2")
     );
-    stays.check("SHOW in_hot_standby; SHOW transaction_read_only", "off\noff");
-    stays.check("SELECT count(*) FROM t", "3000");
-    stays.check("INSERT INTO t VALUES (-1), (DEFAULT) RETURNING id > 3000", "f\nt");
-    stays.check("SELECT count(*) FROM pg_class WHERE relname = 'left_over'", "0");
+    stays.assert_result("SHOW in_hot_standby; SHOW transaction_read_only", "off\noff");
+    stays.assert_result("SELECT count(*) FROM t", "3000");
+    stays.assert_result("INSERT INTO t VALUES (-1), (DEFAULT) RETURNING id > 3000", "f\nt");
+    stays.assert_result("SELECT count(*) FROM pg_class WHERE relname = 'left_over'", "0");
     cluster.wait_for_readers();
     let mut back = cluster.connect_reader();
-    back.check(&format!("{INSTANCE_AND_ROLE_QUERY}, count(*) FROM t"), "instance-1|t|3002");
-    back.check("SELECT pg_promote()", "t");
-    back.check("DELETE FROM t WHERE id < 0 RETURNING id", "-1");
+    back.assert_result(&format!("{INSTANCE_AND_ROLE_QUERY}, count(*) FROM t"), "instance-1|t|3002");
+    back.assert_result("SELECT pg_promote()", "t");
+    back.assert_result("DELETE FROM t WHERE id < 0 RETURNING id", "-1");
     cluster.server.assert_integrity();
 }
 
@@ -44,8 +44,8 @@ fn a_reader_that_has_missed_a_lock_restarts() {
     writer.run("TRUNCATE t; INSERT INTO t VALUES ('new')");
     cluster.kill("writer");
     drop(paused);
-    cluster.connect_writer().check("TABLE t", "new");
-    holder.check("TABLE t", "72000 snapshot too old");
+    cluster.connect_writer().assert_result("TABLE t", "new");
+    holder.assert_result("TABLE t", "72000 snapshot too old");
     cluster.wait_for_readers();
 }
 
@@ -57,11 +57,11 @@ fn a_deposed_writer_serves_no_queries() {
     let paused = cluster.pause("instance-1");
     wait("its lease runs out", || cluster.connect_instance(2).run(INSTANCE_AND_ROLE_QUERY) == "instance-2|f");
     cluster.connect_writer().run("UPDATE t SET n = 2");
-    stale.iter_mut().for_each(|client| client.send("TABLE t"));
+    stale.iter_mut().for_each(|client| client.send_query("TABLE t"));
     drop(paused);
     stale.iter_mut().for_each(|client| assert_eq!(client.read_result(), Err("closed".into())));
     cluster.wait_for_readers();
-    cluster.connect_reader().check(&format!("{INSTANCE_AND_ROLE_QUERY}, n FROM t"), "instance-1|t|2");
+    cluster.connect_reader().assert_result(&format!("{INSTANCE_AND_ROLE_QUERY}, n FROM t"), "instance-1|t|2");
     assert_eq!(
         members::cluster_status(&cluster.server.dir)["writer"]["pid"],
         cluster.instances_with_role("writer")[0]["pid"]
@@ -74,14 +74,14 @@ fn the_next_writer_has_the_cached_pages_of_the_previous_one() {
         vec!["-credoubt.prewarm=off".into(), format!("-credoubt.metrics_address=127.0.0.1:{}", port + 21)]
     });
     let by_ctl = || assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
-    let by_sql = || cluster.connect_reader().check("SELECT pg_promote()", "t");
+    let by_sql = || cluster.connect_reader().assert_result("SELECT pg_promote()", "t");
     for (table, switch, port) in [("a", &by_ctl as &dyn Fn(), 22), ("b", &by_sql, 21)] {
         cluster.connect_writer().run(&format!("CREATE TABLE {table} AS SELECT generate_series(1, 200000)"));
         switch();
         let fetched =
             || read_metrics(cluster.server.port + port, ["redoubt_page_reads_total"]).expect("metrics")[0];
         let before = fetched();
-        cluster.connect_writer().check(&format!("SELECT count(*) FROM {table}"), "200000");
+        cluster.connect_writer().assert_result(&format!("SELECT count(*) FROM {table}"), "200000");
         assert!(fetched() - before < 100.0, "the table has 900 pages, and {before} were there");
         cluster.wait_for_readers();
     }
@@ -115,8 +115,8 @@ fn sessions_move_in_a_switchover() {
             Ok(String::new()),
             "its Sync is answered while another is waited for"
         );
-        busy.check(&format!("{INSTANCE_AND_ROLE_QUERY}; COMMIT"), "instance-1|f");
-        busy.check(&format!("{INSTANCE_AND_ROLE_QUERY}; NOTIFY news, 'after'"), "instance-2|f");
+        busy.assert_result(&format!("{INSTANCE_AND_ROLE_QUERY}; COMMIT"), "instance-1|f");
+        busy.assert_result(&format!("{INSTANCE_AND_ROLE_QUERY}; NOTIFY news, 'after'"), "instance-2|f");
         assert_eq!(switchover.join().expect("no panic"), "instance-2 is the writer");
     });
     for payload in ["before\0", "after\0"] {
@@ -125,13 +125,13 @@ fn sessions_move_in_a_switchover() {
             "{payload}"
         );
     }
-    moving.check(facts, &before);
-    moving.check("EXECUTE twice (21); EXECUTE named", "42\nparsed");
-    moving.check(
+    moving.assert_result(facts, &before);
+    moving.assert_result("EXECUTE twice (21); EXECUTE named", "42\nparsed");
+    moving.assert_result(
         "RESET ROLE; RESET timezone; SELECT current_user, current_setting('timezone') = 'Asia/Tokyo'",
         "postgres|f",
     );
-    moving.send("SELECT pg_sleep(100)");
+    moving.send_query("SELECT pg_sleep(100)");
     wait("it sleeps", || {
         busy.run("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'") == "1"
     });
@@ -146,6 +146,6 @@ fn a_switchover_does_not_wait_for_ever() {
     assert_eq!(cluster.run("ctl failover --to instance-1"), "redoubt: instance-1 is not a running reader");
     assert!(cluster.run("writer").contains("chooses its writer itself"));
     assert_eq!(cluster.run("ctl failover --to instance-2"), "instance-2 is the writer");
-    open.check("COMMIT", "57P01 terminating connection due to administrator command");
-    cluster.connect_writer().check("SELECT to_regclass('t')", "");
+    open.assert_result("COMMIT", "57P01 terminating connection due to administrator command");
+    cluster.connect_writer().assert_result("SELECT to_regclass('t')", "");
 }

@@ -28,7 +28,7 @@ pub struct History {
     acked_lengths: [AtomicU64; LIST_COUNT],
     observed_snapshots: Mutex<Vec<ListLengths>>,
     /// The time of the last acknowledgement, and the longest gap between acknowledgements since this was last reset.
-    commit_gap: Mutex<(Option<Instant>, Duration)>,
+    last_commit_and_longest_gap: Mutex<(Option<Instant>, Duration)>,
     is_stopped: AtomicBool,
 }
 
@@ -67,7 +67,7 @@ impl History {
         }
     }
 
-    fn append(&self, list: usize, client: &mut Client) -> Result<(), String> {
+    fn append_to_list(&self, list: usize, client: &mut Client) -> Result<(), String> {
         let length = client.try_run(&format!(
             "INSERT INTO lists SELECT {list}, coalesce(max(n), 0) + 1 FROM lists WHERE list = {list} RETURNING n;
              DELETE FROM lists WHERE list = {list} AND n = (SELECT max(n) - {MAX_LIST_LEN} FROM lists WHERE list = {list});
@@ -75,7 +75,7 @@ impl History {
         ))?;
         let length = length.parse().expect("a number");
         assert!(self.acked_lengths[list].swap(length, SeqCst) < length, "an acknowledged commit is lost");
-        let (last, longest) = &mut *self.commit_gap.lock().expect("no panic");
+        let (last, longest) = &mut *self.last_commit_and_longest_gap.lock().expect("no panic");
         *longest = last.replace(Instant::now()).map_or(*longest, |last| last.elapsed().max(*longest));
         Ok(())
     }
@@ -107,7 +107,9 @@ impl History {
         std::thread::scope(|scope| {
             let _ending = StopGuard(self);
             for (list, address) in (0..LIST_COUNT).zip(addresses.iter().cycle()) {
-                scope.spawn(move || self.repeat_until_stopped(*address, |client| self.append(list, client)));
+                scope.spawn(move || {
+                    self.repeat_until_stopped(*address, |client| self.append_to_list(list, client))
+                });
             }
             for address in addresses {
                 scope.spawn(|| {
@@ -127,7 +129,7 @@ impl History {
     }
 
     /// Reads a final snapshot from each instance, and checks that all observed snapshots are consistent.
-    pub fn check(&self, instances: &[SocketAddr]) {
+    pub fn check_snapshots(&self, instances: &[SocketAddr]) {
         for address in instances {
             wait("a last look", || {
                 Client::connect_at(*address, "postgres")
@@ -157,7 +159,7 @@ impl History {
                 cluster.wait_for_readers();
             }
         });
-        self.check(&[2, 3, 4].map(|own| loopback_address(port + own)));
+        self.check_snapshots(&[2, 3, 4].map(|own| loopback_address(port + own)));
         println!("The longest time without a commit:");
         for (accident, times) in &mut silences {
             times.sort_unstable();
@@ -189,7 +191,7 @@ impl History {
     }
 
     pub fn take_longest_gap(&self) -> Duration {
-        std::mem::take(&mut self.commit_gap.lock().expect("no panic").1)
+        std::mem::take(&mut self.last_commit_and_longest_gap.lock().expect("no panic").1)
     }
 }
 

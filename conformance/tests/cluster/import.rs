@@ -48,7 +48,7 @@ impl Servers {
     fn start_with(postgres: Postgres, version: &str) -> (Servers, Client, Client) {
         let settings = [version, "-cwal_level=logical", "-cwal_retrieve_retry_interval=1s"];
         let redoubt = Server::start_with(&scratch_dir("import").join("data"), unused_port(), &settings);
-        let (old, new) = (postgres.client(), Client::connect(redoubt.port));
+        let (old, new) = (postgres.connect(), Client::connect(redoubt.port));
         let [source_uri, target_uri] = [postgres.target.port, redoubt.port].map(|port| uri(port, "postgres"));
         (Servers { postgres, redoubt, source_uri, target_uri }, old, new)
     }
@@ -79,11 +79,11 @@ impl Servers {
             .map(|uri| dump("pg_dump", &uri));
         assert_eq!(old.iter().zip(&new).find(|(old, new)| old != new), None);
         assert_eq!(old.len(), new.len());
-        self.postgres.client().check(SOURCE_LEFTOVERS_QUERY, "");
+        self.postgres.connect().assert_result(SOURCE_LEFTOVERS_QUERY, "");
     }
 
     /// Requires TLS and a password for every role except the superuser. Returns the certificate's path.
-    fn require_tls(&mut self) -> String {
+    fn require_tls_and_password(&mut self) -> String {
         let (data, made) = (
             self.postgres.home.join("server/data"),
             rcgen::generate_simple_self_signed(["127.0.0.1".into()]).expect("made"),
@@ -98,8 +98,8 @@ impl Servers {
             std::os::unix::fs::chown(data.join(name), Some(data.metadata().expect("it exists").uid()), None)
                 .expect("given");
         }
-        self.postgres.client().after_running("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
-        wait("TLS is on", || self.postgres.client().run("SHOW ssl") == "on");
+        self.postgres.connect().after_running("ALTER SYSTEM SET ssl = on").run("SELECT pg_reload_conf()");
+        wait("TLS is on", || self.postgres.connect().run("SHOW ssl") == "on");
         data.join("server.crt").display().to_string()
     }
 }
@@ -210,7 +210,7 @@ fn a_non_superuser_imports_all_kinds_of_objects_over_tls() {
            CREATE TABLE not_owned (n int PRIMARY KEY); ALTER TABLE not_owned ENABLE ROW LEVEL SECURITY; GRANT SELECT ON not_owned TO mover"#,
     );
     old.run(concat!("SET ROLE mover;", include_str!("import/objects.sql"), "RESET ROLE"));
-    let (certificate, port) = (servers.require_tls(), servers.postgres.target.port);
+    let (certificate, port) = (servers.require_tls_and_password(), servers.postgres.target.port);
     servers.source_uri =
         format!("postgres://mover@127.0.0.1:{port}/postgres?sslmode=verify-full&sslrootcert={certificate}");
     servers.target_uri = uri(servers.redoubt.port, "new%20home");
@@ -226,8 +226,8 @@ fn a_non_superuser_imports_all_kinds_of_objects_over_tls() {
     old.run("ALTER ROLE mover REPLICATION BYPASSRLS");
     servers
         .assert_succeeds(&["--check"], &["keyless has no usable replica identity", "may not read passwords"]);
-    new.check("SELECT datname FROM pg_database WHERE oid > 16383 UNION SELECT rolname FROM pg_roles WHERE oid > 16383", "");
-    old.check(SOURCE_LEFTOVERS_QUERY, "");
+    new.assert_result("SELECT datname FROM pg_database WHERE oid > 16383 UNION SELECT rolname FROM pg_roles WHERE oid > 16383", "");
+    old.assert_result(SOURCE_LEFTOVERS_QUERY, "");
     servers.assert_succeeds(&[], &[]);
     old.run(
         "INSERT INTO not_owned VALUES (1); SET ROLE mover;
@@ -246,8 +246,8 @@ fn a_non_superuser_imports_all_kinds_of_objects_over_tls() {
     let mut moved =
         Client::connect_at(loopback_address(servers.redoubt.port), "new home").expect("a session");
     let role = "SELECT rolconfig, rolreplication, pg_has_role(oid, 'staff', 'USAGE') FROM pg_roles WHERE rolname = 'mover'";
-    moved.check(role, &old.run(role));
-    moved.check("TABLE above; SHOW work_mem; SHOW transaction_read_only", "20\n5MB\noff");
+    moved.assert_result(role, &old.run(role));
+    moved.assert_result("TABLE above; SHOW work_mem; SHOW transaction_read_only", "20\n5MB\noff");
     assert!(!Server::read_log(&servers.redoubt.dir).contains("sesame"));
 }
 
@@ -302,7 +302,7 @@ fn a_cutover_rejects_every_difference_until_it_is_fixed() {
     servers.assert_succeeds(&["--cutover"], &["Compared and equal: 3 tables with 5 rows"]);
     servers.assert_equal_dumps("postgres");
     let password = "SELECT rolpassword FROM pg_authid WHERE rolname = 'app'";
-    new.check(password, &old.run(password));
+    new.assert_result(password, &old.run(password));
 }
 
 #[test]
@@ -316,16 +316,16 @@ fn unsupported_objects_are_listed_and_an_import_can_be_aborted() {
     new.run("DROP TABLE mine");
     servers.assert_fails(&["--exclude", "seg"], &["there is no object"]);
     servers.assert_fails(&[], &["EXTENSION seg", "--exclude"]);
-    old.check(SOURCE_LEFTOVERS_QUERY, "");
+    old.assert_result(SOURCE_LEFTOVERS_QUERY, "");
     old.run("CREATE SCHEMA redoubt_import_notes; CREATE TABLE redoubt_import_notes.n AS SELECT 7");
     servers.assert_succeeds(&["--exclude", "EXTENSION seg"], &[]);
-    new.check("TABLE redoubt_import_notes.n", "7");
+    new.assert_result("TABLE redoubt_import_notes.n", "7");
     let mark = format!(
         "SELECT redoubt_mark_table_copied('{}', 't', '0/1')",
         new.run("SELECT subname FROM pg_subscription")
     );
-    new.check(&mark, "55000 cannot mark a table as copied while its subscription is enabled");
-    new.check(
+    new.assert_result(&mark, "55000 cannot mark a table as copied while its subscription is enabled");
+    new.assert_result(
         &format!("SET LOCAL ROLE pg_monitor; {mark}"),
         "42501 must be superuser to mark a table as copied",
     );
@@ -337,8 +337,8 @@ fn unsupported_objects_are_listed_and_an_import_can_be_aborted() {
     servers.source_uri = source;
     servers.assert_succeeds(&["--abort"], &[]);
     old.run("DROP TABLE redoubt_import_notes.n; DROP SCHEMA redoubt_import_notes");
-    old.check(SOURCE_LEFTOVERS_QUERY, "");
-    new.check("SELECT count(*), to_regnamespace('redoubt_import') FROM pg_subscription", "0|");
+    old.assert_result(SOURCE_LEFTOVERS_QUERY, "");
+    new.assert_result("SELECT count(*), to_regnamespace('redoubt_import') FROM pg_subscription", "0|");
     std::mem::swap(&mut servers.source_uri, &mut servers.target_uri);
     servers.assert_fails(&[], &["not the writer of a Redoubt cluster"]);
     servers.source_uri = servers.source_uri.replace('@', ":open/sesame@");
@@ -386,5 +386,5 @@ fn an_import_from_18_to_18_keeps_the_features_of_18() {
     let global = "SELECT datlocprovider, datlocale FROM pg_database WHERE datname = 'shop';
         SELECT roleid::regrole::text, member::regrole::text, grantor::regrole::text, admin_option, inherit_option, set_option
         FROM pg_auth_members ORDER BY 1, 2, 3";
-    new.check(global, &old.run(global));
+    new.assert_result(global, &old.run(global));
 }

@@ -39,10 +39,10 @@ fn a_readers_snapshot_keeps_its_entries() {
         .after_running(both);
     for round in 1..=5 {
         writer.run("UPDATE t SET n = n + 1");
-        writer.check(both, &format!("1000|{round}000\n1000|{round}000"));
-        reader.check(both, "1000|0\n1000|0");
+        writer.assert_result(both, &format!("1000|{round}000\n1000|{round}000"));
+        reader.assert_result(both, "1000|0\n1000|0");
     }
-    reader.after_running("COMMIT").check(both, "1000|5000\n1000|5000");
+    reader.after_running("COMMIT").assert_result(both, "1000|5000\n1000|5000");
 }
 
 #[test]
@@ -52,10 +52,10 @@ fn a_waiting_unique_check_sees_a_conflicting_row_that_reuses_a_dead_tid() {
         client.after_running("CREATE TABLE t (k int UNIQUE); INSERT INTO t VALUES (1); DELETE FROM t");
     let mut first = Client::connect(server.port).after_running("BEGIN; INSERT INTO t VALUES (1)");
     let mut second = Client::connect(server.port);
-    second.send("INSERT INTO t VALUES (1)");
+    second.send_query("INSERT INTO t VALUES (1)");
     wait("it waits", || client.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     client.run("VACUUM t");
-    first.check("DELETE FROM t; INSERT INTO t VALUES (1) RETURNING ctid; COMMIT", "(0,1)");
+    first.assert_result("DELETE FROM t; INSERT INTO t VALUES (1) RETURNING ctid; COMMIT", "(0,1)");
     assert!(second.read_result().is_err_and(|error| error.starts_with("23505")));
 }
 
@@ -68,20 +68,20 @@ fn counters_survive_a_stop_and_exclude_pruned_versions() {
     for _ in 0..100 {
         client.run("UPDATE hot SET n = n + 1");
     }
-    client.check("SELECT pg_stat_get_dead_tuples('hot'::regclass) < 50", "t");
+    client.assert_result("SELECT pg_stat_get_dead_tuples('hot'::regclass) < 50", "t");
     let dir = server.dir.clone();
     assert_eq!(server.stop(), Some(0));
     assert_eq!(Server::start(&dir).psql(COUNTERS_QUERY), "300|100|200");
 }
 
 #[test]
-fn counters_survive_a_pause() {
+fn table_statistics_survive_a_cluster_pause() {
     let cluster = Cluster::start(0, &["redoubt.pause_after_s=2", "autovacuum_naptime=1h"]);
     cluster.connect_writer().run(TABLE_WITH_DEAD_ROWS_SQL);
     wait("no instance runs", || {
         members::cluster_status(&cluster.server.dir)["instances"] == serde_json::json!([])
     });
-    cluster.connect_writer().check(COUNTERS_QUERY, "300|100|200");
+    cluster.connect_writer().assert_result(COUNTERS_QUERY, "300|100|200");
 }
 
 #[test]
@@ -110,9 +110,9 @@ fn a_slow_table_delays_no_other_and_counters_survive_a_failover() {
     writer.run("CREATE TABLE other AS SELECT generate_series(1, 1500)");
     // The autovacuum round that finds this table has also saved the counters of the first table.
     wait("another works", || writer.run("SELECT pg_stat_get_autovacuum_count('other'::regclass)") == "1");
-    writer.check(slow, "1");
+    writer.assert_result(slow, "1");
     cluster.kill("writer");
-    cluster.connect_writer().check(COUNTERS_QUERY, "300|100|200");
+    cluster.connect_writer().assert_result(COUNTERS_QUERY, "300|100|200");
 }
 
 #[test]
@@ -153,14 +153,16 @@ fn index_sizes_reflect_deduplicate_items_and_builds_larger_than_memory_are_compl
          CREATE INDEX ON t USING gin (tags)",
     );
     for index in ["grown", "built"] {
-        client
-            .check(&format!("SELECT 4 * pg_relation_size('{index}') < pg_relation_size('{index}_off')"), "t");
+        client.assert_result(
+            &format!("SELECT 4 * pg_relation_size('{index}') < pg_relation_size('{index}_off')"),
+            "t",
+        );
     }
     let counts = "SELECT count(*) FROM t WHERE tags @> '{-1, 3}'; SELECT count(*) FROM t WHERE n = 1;
                   SELECT count(*) FROM generate_series(11, 21010, 100) i, t WHERE tags @> array[-1, i]";
-    client.check(counts, "3000\n7000\n210");
+    client.assert_result(counts, "3000\n7000\n210");
     client.run("DELETE FROM t WHERE tags[3] > 10510");
-    client.after_running("VACUUM (PARALLEL 2) t").check(counts, "1500\n3500\n105");
+    client.after_running("VACUUM (PARALLEL 2) t").assert_result(counts, "1500\n3500\n105");
 }
 
 #[test]
@@ -176,14 +178,14 @@ fn a_vector_graph_larger_than_memory_is_complete_and_vacuum_frees_its_nodes() {
     client.run(&fill(0));
     client.run("CREATE INDEX graph ON t USING hnsw (v vector_l2_ops) WITH (m = 4, ef_construction = 8)");
     let all = "SELECT count(DISTINCT n) FROM (SELECT n FROM t ORDER BY v <-> point_at(0) LIMIT 200) nearest";
-    client.check(all, "140");
+    client.assert_result(all, "140");
     let size = |client: &mut Client| client.run("SELECT pg_relation_size('graph')").parse::<u64>().unwrap();
     let built = size(&mut client);
     // The second vacuum frees the blocks that the first one unlinked from the tree.
     for sql in ["DELETE FROM t WHERE n > 0", "VACUUM t", "DELETE FROM t", "VACUUM t", &fill(1000)] {
         client.run(sql);
     }
-    client.check(all, "140");
+    client.assert_result(all, "140");
     assert!(size(&mut client) < built * 7 / 4);
 }
 
@@ -204,6 +206,6 @@ fn a_graph_search_finds_vectors_where_they_were_or_have_moved() {
         plan[0]["Plan"]["Shared Hit Blocks"].as_u64().expect("a count")
     });
     assert!(second + 50 < first, "{first} pages, then {second}");
-    client.check(search, "50\n52\n48");
-    client.after_running(&fill(1)).check(search, "50\n51\n49");
+    client.assert_result(search, "50\n52\n48");
+    client.after_running(&fill(1)).assert_result(search, "50\n51\n49");
 }

@@ -16,7 +16,8 @@ mod restores;
 
 use crate::histories::{History, SCHEMA_SQL, failover_rounds};
 use crate::network::{
-    self, CLIENT_MACHINE, MACHINES, address, command_output, host_address, namespace_name, run_ip_command,
+    self, CLIENT_MACHINE, MACHINES, command_output, host_address, machine_address, namespace_name,
+    run_ip_command,
 };
 use crate::{Client, wait};
 use redoubt_conformance::{etcd_path, members, redoubt_binary, report_skipped, scratch_dir};
@@ -26,12 +27,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Instant;
 
-fn query(machine: usize, sql: &str) -> Result<String, String> {
-    Client::connect_at(address(machine, 5432), "postgres")?.try_run(sql)
+fn query_machine(machine: usize, sql: &str) -> Result<String, String> {
+    Client::connect_at(machine_address(machine, 5432), "postgres")?.try_run(sql)
 }
 
 struct MachineCluster {
-    home: PathBuf,
+    root_dir: PathBuf,
     join_token: String,
     /// The running processes, keyed by their directories.
     processes: BTreeMap<String, Child>,
@@ -40,7 +41,7 @@ struct MachineCluster {
 impl MachineCluster {
     fn create() -> Result<Self, String> {
         let network =
-            Self { home: scratch_dir("machines"), join_token: String::new(), processes: BTreeMap::new() };
+            Self { root_dir: scratch_dir("machines"), join_token: String::new(), processes: BTreeMap::new() };
         network::create_namespaces()?;
         Ok(network)
     }
@@ -49,11 +50,11 @@ impl MachineCluster {
         let log = File::options()
             .create(true)
             .append(true)
-            .open(self.home.join(format!("{name}.log")))
+            .open(self.root_dir.join(format!("{name}.log")))
             .expect("a log");
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &namespace_name(machine)]).arg(program).args(words.split_whitespace());
-        command.env("REDOUBT_JOIN", &self.join_token).current_dir(&self.home).stderr(log);
+        command.env("REDOUBT_JOIN", &self.join_token).current_dir(&self.root_dir).stderr(log);
         self.processes.insert(name.to_owned(), command.spawn().expect("it starts"));
     }
 
@@ -62,9 +63,10 @@ impl MachineCluster {
     }
 
     fn start_etcd(&mut self, machine: usize) {
-        let all =
-            MACHINES.map(|machine| format!("etcd{machine}=http://{}", address(machine, 2380))).join(",");
-        let [clients, peers] = [2379, 2380].map(|port| format!("http://{}", address(machine, port)));
+        let all = MACHINES
+            .map(|machine| format!("etcd{machine}=http://{}", machine_address(machine, 2380)))
+            .join(",");
+        let [clients, peers] = [2379, 2380].map(|port| format!("http://{}", machine_address(machine, port)));
         let words = format!(
             "--name etcd{machine} --initial-cluster {all} --pre-vote --listen-client-urls {clients}
              --advertise-client-urls {clients} --listen-peer-urls {peers} --initial-advertise-peer-urls {peers}"
@@ -79,7 +81,7 @@ impl MachineCluster {
             &redoubt_binary(),
             &format!("node -D node{id} --zone {zone} -credoubt.shards=1"),
         );
-        wait("a node runs", || self.home.join(format!("node{id}/node-{id}/control")).exists());
+        wait("a node runs", || self.root_dir.join(format!("node{id}/node-{id}/control")).exists());
     }
 
     fn start_instance(&mut self, machine: usize) {
@@ -88,11 +90,11 @@ impl MachineCluster {
             "start -D {name} -clisten_addresses=* -cunix_socket_directories= -cshared_buffers=1MB -credoubt.file_cache_size=0"
         );
         self.spawn(machine, &name, &redoubt_binary(), &words);
-        wait("an instance runs", || self.home.join(format!("{name}/instance-{machine}/pid")).exists());
+        wait("an instance runs", || self.root_dir.join(format!("{name}/instance-{machine}/pid")).exists());
     }
 
     fn run_redoubt(&self, words: &str) -> Result<String, String> {
-        command_output(Command::new(redoubt_binary()).args(words.split(' ')).current_dir(&self.home))
+        command_output(Command::new(redoubt_binary()).args(words.split(' ')).current_dir(&self.root_dir))
     }
 
     /// Starts all members. The instances start first, and wait for the nodes.
@@ -107,11 +109,14 @@ impl MachineCluster {
         for machine in MACHINES {
             self.start_instance(machine);
             fs::write(
-                self.home.join(format!("instance{machine}/pg_hba.conf")),
+                self.root_dir.join(format!("instance{machine}/pg_hba.conf")),
                 format!("host all all {}/128 trust", host_address(CLIENT_MACHINE)),
             )
             .expect("written");
-            members::kill_9(&self.home.join(format!("instance{machine}")), &format!("instance-{machine}"));
+            members::kill_9(
+                &self.root_dir.join(format!("instance{machine}")),
+                &format!("instance-{machine}"),
+            );
         }
         (1..=6)
             .zip("aabbcc".chars())
@@ -133,7 +138,7 @@ impl Drop for MachineCluster {
         for machine in MACHINES.into_iter().filter(|_| std::thread::panicking()) {
             eprintln!(
                 "{}",
-                fs::read_to_string(self.home.join(format!("instance{machine}.log"))).unwrap_or_default()
+                fs::read_to_string(self.root_dir.join(format!("instance{machine}.log"))).unwrap_or_default()
             );
         }
     }
@@ -147,7 +152,7 @@ fn wait_for_writer(through: usize, not: usize, readers: usize) -> usize {
     );
     let mut found = not;
     wait("a writer with its readers", || {
-        found = query(through, &sql).ok().and_then(|text| text.parse().ok()).unwrap_or(not);
+        found = query_machine(through, &sql).ok().and_then(|text| text.parse().ok()).unwrap_or(not);
         found != not
     });
     found
@@ -155,19 +160,21 @@ fn wait_for_writer(through: usize, not: usize, readers: usize) -> usize {
 
 /// A fault's name and the function that injects it. The function receives the number of the writer's machine and that
 /// of another machine.
-type Fault = (&'static str, fn(&mut MachineCluster, &History, usize, usize));
+type NamedFault = (&'static str, fn(&mut MachineCluster, &History, usize, usize));
 
-const FAULTS: [Fault; 4] = [
+const FAULTS: [NamedFault; 4] = [
     ("switchover", |network, _, _, other| {
         wait("a session moves", || {
-            let Ok(mut client) = Client::connect_at(address(other, 5432), "postgres") else { return false };
+            let Ok(mut client) = Client::connect_at(machine_address(other, 5432), "postgres") else {
+                return false;
+            };
             client.try_run("SET my.own = kept").is_ok()
                 && network.run_redoubt(&format!("ctl failover -D instance{other}")).is_ok()
                 && client.try_run("SHOW my.own").as_deref() == Ok("kept")
         });
     }),
     ("writer killed", |network, _, own, other| {
-        members::kill_9(&network.home.join(format!("instance{own}")), &format!("instance-{own}"));
+        members::kill_9(&network.root_dir.join(format!("instance{own}")), &format!("instance-{own}"));
         wait_for_writer(other, 0, 0);
     }),
     ("writer's machine cut off", |_, history, own, other| {
@@ -183,7 +190,7 @@ const FAULTS: [Fault; 4] = [
         while begun.elapsed().as_secs() < 3 {
             history.wait_for_some_progress();
             assert_eq!(
-                MACHINES.map(|machine| query(machine, "SELECT pg_is_in_recovery()")),
+                MACHINES.map(|machine| query_machine(machine, "SELECT pg_is_in_recovery()")),
                 MACHINES.map(|_| Ok("f".into()))
             );
         }
@@ -229,13 +236,13 @@ fn run_distributed_query() {
         "SELECT count(*), sum(n) FROM (SELECT g % 50, count(DISTINCT g) AS n FROM many GROUP BY 1) s";
     let table =
         "CREATE TABLE many WITH (fillfactor = 10) AS SELECT g FROM generate_series(1, 15000) g; ANALYZE many";
-    query(1, &format!("SET synchronous_commit = remote_apply; {table}")).expect("made");
+    query_machine(1, &format!("SET synchronous_commit = remote_apply; {table}")).expect("made");
     for machine in MACHINES {
-        let mut client = Client::connect_at(address(machine, 5434), "postgres").expect("a session");
+        let mut client = Client::connect_at(machine_address(machine, 5434), "postgres").expect("a session");
         client.run("SET redoubt.max_readers_per_query = 2; SET min_parallel_table_scan_size = 0");
         client.run("SET redoubt.executor = datafusion");
         wait("both readers take part", || client.reader_count(DISTRIBUTED_QUERY) == 2);
-        client.check(DISTRIBUTED_QUERY, "50|15000");
+        client.assert_result(DISTRIBUTED_QUERY, "50|15000");
     }
 }
 
@@ -245,13 +252,14 @@ fn run_faults(mut network: MachineCluster) {
     for machine in MACHINES {
         let ends = format!("{}|{}", host_address(CLIENT_MACHINE), host_address(machine));
         wait("the client's address is known", || {
-            query(machine, "SELECT inet_client_addr(), inet_server_addr()").is_ok_and(|found| found == ends)
+            query_machine(machine, "SELECT inet_client_addr(), inet_server_addr()")
+                .is_ok_and(|found| found == ends)
         });
     }
-    query(1, &format!("SET synchronous_commit = remote_apply; {SCHEMA_SQL}")).expect("made");
+    query_machine(1, &format!("SET synchronous_commit = remote_apply; {SCHEMA_SQL}")).expect("made");
     run_distributed_query();
     let history = History::default();
-    history.run_clients(&MACHINES.map(|machine| address(machine, 5432)), || {
+    history.run_clients(&MACHINES.map(|machine| machine_address(machine, 5432)), || {
         for (name, accident) in (0..failover_rounds().div_ceil(10)).flat_map(|_| FAULTS) {
             history.wait_for_progress();
             let own = wait_for_writer(1, 0, 2);
@@ -268,7 +276,7 @@ fn run_faults(mut network: MachineCluster) {
         assert!(child.wait().expect("it ends").success());
     }
     [2, 1].into_iter().for_each(|machine| network.start_instance(machine));
-    history.check(&[address(1, 5434), address(2, 5434)]);
+    history.check_snapshots(&[machine_address(1, 5434), machine_address(2, 5434)]);
 }
 
 #[test]

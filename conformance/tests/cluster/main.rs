@@ -225,7 +225,7 @@ impl Client {
         })
     }
 
-    fn send(&mut self, sql: &str) {
+    fn send_query(&mut self, sql: &str) {
         self.raw.send(b'Q', &[sql.as_bytes(), b"\0"].concat());
     }
 
@@ -234,7 +234,7 @@ impl Client {
     }
 
     fn try_run(&mut self, sql: &str) -> Result<String, String> {
-        self.send(sql);
+        self.send_query(sql);
         self.read_result()
     }
 
@@ -251,7 +251,7 @@ impl Client {
 
     /// Runs SQL and asserts that its rows, or its error, equal `expect`.
     #[track_caller]
-    fn check(&mut self, sql: &str, expect: &str) {
+    fn assert_result(&mut self, sql: &str, expect: &str) {
         assert_eq!(self.try_run(sql).unwrap_or_else(|error| error), expect, "{sql}");
     }
 }

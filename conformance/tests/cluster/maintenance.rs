@@ -12,18 +12,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Replaces a binary as a package manager does. It uses another process, because a file cannot be executed while any
 /// child of this process has it open for writing.
-pub fn install(from: &Path, to: &Path) {
+pub fn install_binary(from: &Path, to: &Path) {
     assert!(
         Command::new("cp").arg("--remove-destination").args([from, to]).status().expect("cp runs").success()
     );
 }
 
-pub fn runs_from(pid: &str, binary: &Path) -> bool {
+pub fn process_runs_binary(pid: &str, binary: &Path) -> bool {
     let inode = |path: &Path| fs::metadata(path).expect("a file").ino();
     inode(format!("/proc/{pid}/exe").as_ref()) == inode(binary)
 }
 
-fn parent_of(pid: &str) -> String {
+fn parent_pid(pid: &str) -> String {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     status.lines().find_map(|line| line.strip_prefix("PPid:")).expect("a parent").trim().into()
 }
@@ -40,7 +40,7 @@ pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> 
         scope.spawn(|| {
             for rows in (1..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
                 writer.run("EXECUTE put");
-                reader.check("EXECUTE rows", &rows.to_string());
+                reader.assert_result("EXECUTE rows", &rows.to_string());
             }
         });
         let said = upgrade();
@@ -58,11 +58,11 @@ fn a_server_without_readers_is_upgraded_under_load() {
     {
         let (home, (port, _reserved)) = (scratch_dir("upgrade"), reserve_ports());
         let (binary, dir) = (home.join("redoubt"), home.join("data"));
-        install(&redoubt_binary(), &binary);
+        install_binary(&redoubt_binary(), &binary);
         let mut command = Command::new(&binary);
         command.args(Server::command(&dir, port, mode).get_args()).arg("-credoubt.switchover_wait_ms=60s");
         let server = Server::start_from_command(command, &dir, port);
-        install(&redoubt_binary(), &binary);
+        install_binary(&redoubt_binary(), &binary);
         let upgrade = || {
             let mut upgrade = Command::new(&binary);
             crate::network::command_output(upgrade.args(["ctl", "upgrade", "-D"]).arg(&dir))
@@ -72,8 +72,11 @@ fn a_server_without_readers_is_upgraded_under_load() {
         assert!(upgrade().contains("it could not start again"));
         fs::write(dir.join("postgresql.conf"), "").expect("written");
         upgrade_under_load(port, port, upgrade);
-        assert!(runs_from(&members::cluster_status(&dir)["writer"]["pid"].to_string(), &binary));
-        assert!(mode.is_empty() || runs_from(&parent_of(&members::member_pid(&dir, "node-1")), &binary));
+        assert!(process_runs_binary(&members::cluster_status(&dir)["writer"]["pid"].to_string(), &binary));
+        assert!(
+            mode.is_empty()
+                || process_runs_binary(&parent_pid(&members::member_pid(&dir, "node-1")), &binary)
+        );
         std::os::unix::net::UnixStream::connect(home.join(format!(".s.PGSQL.{port}")))
             .expect("it still listens");
         assert_eq!(server.stop(), Some(0));
@@ -86,24 +89,24 @@ fn a_server_without_readers_is_upgraded_under_load() {
 fn the_binary_is_replaced_under_load() {
     let home = scratch_dir("upgrade");
     let (binary, other) = (home.join("redoubt"), home.join("other"));
-    install(&redoubt_binary(), &binary);
+    install_binary(&redoubt_binary(), &binary);
     let cluster =
         Cluster::start_at(&binary, home.join("data"), 1, |_| vec!["-crestart_after_crash=off".into()]);
     fs::write(&other, "#!/bin/sh\necho directory 99\n").expect("written");
     fs::set_permissions(&other, fs::Permissions::from_mode(0o755)).expect("changed");
-    install(&other, &binary);
+    install_binary(&other, &binary);
     assert!(cluster.run("ctl upgrade").contains("the new binary has directory 99"));
 
-    install(&redoubt_binary(), &binary);
+    install_binary(&redoubt_binary(), &binary);
     let port = cluster.server.port;
     upgrade_under_load(port, port + 1, || cluster.run("ctl upgrade"))
-        .check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+        .assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     for member in (1..=6).map(|n| format!("node-{n}")).chain((1..=2).map(|n| format!("instance-{n}"))) {
-        assert!(runs_from(&members::member_pid(&cluster.server.dir, &member), &binary), "{member}");
+        assert!(process_runs_binary(&members::member_pid(&cluster.server.dir, &member), &binary), "{member}");
     }
-    assert!(runs_from(&parent_of(&members::member_pid(&cluster.server.dir, "node-1")), &binary));
+    assert!(process_runs_binary(&parent_pid(&members::member_pid(&cluster.server.dir, "node-1")), &binary));
     cluster.kill("instance-2");
-    cluster.connect_writer().check(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
+    cluster.connect_writer().assert_result(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
     cluster.kill("node-3");
     assert!(cluster.run("ctl upgrade").contains("node-3 is not running"));
     fs::remove_file(binary).expect("removed");
@@ -130,7 +133,7 @@ fn an_upgrade_is_killed_after_each_member_and_repeated() {
 fn replay_is_paused_and_resumed() {
     let cluster = Cluster::start(1, &[]);
     let mut writer = cluster.connect_writer().after_running("CREATE TABLE t AS SELECT 1 n");
-    writer.check("SELECT pg_wal_replay_pause()", "55000 recovery is not in progress");
+    writer.assert_result("SELECT pg_wal_replay_pause()", "55000 recovery is not in progress");
     cluster.connect_reader().run("SELECT");
     let state = "SELECT pg_is_wal_replay_paused(), pg_get_wal_replay_pause_state()";
     let mut reader = cluster.connect_instance(2).after_running("SELECT pg_wal_replay_pause()");
@@ -139,13 +142,13 @@ fn replay_is_paused_and_resumed() {
     writer.run("VACUUM t");
     let wait_for = format!("WAIT FOR LSN '{}'", writer.run("SELECT pg_current_wal_lsn()"));
     assert!(reader.try_run(&format!("{wait_for} TIMEOUT 300")).is_err());
-    reader.check("TABLE t", "1");
+    reader.assert_result("TABLE t", "1");
     reader.run(&format!("SELECT pg_wal_replay_resume(); {wait_for}"));
-    reader.check(&format!("{state}, n FROM t"), "f|not paused|2");
+    reader.assert_result(&format!("{state}, n FROM t"), "f|not paused|2");
     reader.run("SELECT pg_wal_replay_pause()");
     writer.run("UPDATE t SET n = 3");
     cluster.kill("writer");
-    cluster.connect_writer().check(&format!("{INSTANCE_AND_ROLE_QUERY}, n FROM t"), "instance-2|f|3");
+    cluster.connect_writer().assert_result(&format!("{INSTANCE_AND_ROLE_QUERY}, n FROM t"), "instance-2|f|3");
 }
 
 #[test]
@@ -158,15 +161,17 @@ fn a_clone_has_readers_and_is_backtracked_with_them() {
     drop(parent);
     let clone = Cluster::start_at(&redoubt_binary(), dir, 1, |_| vec!["-carchive_mode=on".into()]);
     let (mut reader, rows) = (clone.connect_reader(), "SELECT count(*) FROM t");
-    reader.check(rows, "2000");
+    reader.assert_result(rows, "2000");
     clone.connect_writer().run("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n > 1500");
-    reader.check(rows, "1500");
+    reader.assert_result(rows, "1500");
     assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
-    clone.connect_writer().check(&format!("DELETE FROM t WHERE n > 1000; {rows}"), "1000");
+    clone.connect_writer().assert_result(&format!("DELETE FROM t WHERE n > 1000; {rows}"), "1000");
     assert!(clone.run("backtrack --name p").contains("pages backtracked"));
     clone.wait_for_readers();
     assert_eq!(clone.run("ctl detach"), "the volume has all of its pages");
-    clone.connect_reader().check(&format!("{INSTANCE_AND_ROLE_QUERY}, count(*) FROM t"), "instance-2|t|2000");
+    clone
+        .connect_reader()
+        .assert_result(&format!("{INSTANCE_AND_ROLE_QUERY}, count(*) FROM t"), "instance-2|t|2000");
     // The reader fetches pages that the clone never wrote, after their origin has been removed.
     assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
     assert!(!Server::read_log(&clone.server.dir).contains("an inherited page cannot be read"));
@@ -188,7 +193,7 @@ fn a_paused_primary_is_not_treated_as_stopped() {
         Server::start_with(&dir, redoubt_conformance::unused_port(), &["-credoubt.switchover_wait_ms=60s"]);
     let mut kept = Client::connect(standby.port).after_running("PREPARE one AS SELECT 1");
     assert!(run(&["ctl", "upgrade"]).status.success());
-    kept.check("EXECUTE one", "1");
+    kept.assert_result("EXECUTE one", "1");
     assert_eq!(run(&["--detailed-exit-codes", "ctl", "promote"]).status.code(), Some(15));
     wait("it pauses", || primary.instances_with_role("writer").is_empty());
     assert!(String::from_utf8_lossy(&run(&["ctl", "promote"]).stderr).contains("not been stopped"));

@@ -64,7 +64,7 @@ impl Drop for StopGuard<'_> {
 
 #[test]
 fn invariants_hold_through_migrations_and_failovers() {
-    let length = Duration::from_secs(env_number("REDOUBT_MIGRATION_SECONDS", 0));
+    let length = Duration::from_secs(number_from_env("REDOUBT_MIGRATION_SECONDS", 0));
     let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=250", "deadlock_timeout=100ms"]);
     cluster
         .connect_writer()
@@ -103,8 +103,8 @@ fn invariants_hold_through_migrations_and_failovers() {
     });
     for mut client in [cluster.connect_writer(), cluster.connect_reader()] {
         for (query, expected) in INVARIANTS {
-            client.check(&format!("{FORCE_INDEX_SCAN_SQL}; {query}"), expected);
-            client.check(&format!("{FORCE_SEQ_SCAN_SQL}; {query}"), expected);
+            client.assert_result(&format!("{FORCE_INDEX_SCAN_SQL}; {query}"), expected);
+            client.assert_result(&format!("{FORCE_SEQ_SCAN_SQL}; {query}"), expected);
         }
     }
     cluster.server.assert_integrity();
@@ -239,6 +239,6 @@ fn run_sql(client: &mut Client, sql: &str) -> Result<String, String> {
     client.try_run(sql).map_err(|error| format!("{error}: {sql}"))
 }
 
-fn env_number(variable: &str, default: u64) -> u64 {
+fn number_from_env(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }

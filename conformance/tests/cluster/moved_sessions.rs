@@ -61,7 +61,7 @@ fn listeners_receive_notifications_sent_while_they_are_being_moved() {
 }
 
 #[test]
-fn a_listener_without_its_manifest_is_closed() {
+fn a_listening_session_is_closed_if_its_state_cannot_be_stored() {
     let cluster = start(&[]);
     // A directory at the manifest's path prevents the writer from storing it.
     std::fs::create_dir_all(cluster.server.dir.join("meta/metadata/instances/sessions-writer"))
@@ -70,7 +70,7 @@ fn a_listener_without_its_manifest_is_closed() {
         (cluster.connect_writer().after_running("LISTEN news"), cluster.connect_writer());
     cluster.run("ctl failover");
     assert_eq!(listener.read_result(), Err(SWITCHOVER_ERROR.into()));
-    other.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    other.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
 }
 
 #[test]
@@ -94,8 +94,8 @@ fn an_asynchronous_commit_is_kept_or_its_session_is_closed() {
             drop(paused);
         });
         if storage_returns {
-            open.check("SELECT sum(n) FROM t", "3");
-            session.check("SELECT sum(n) FROM t", "3");
+            open.assert_result("SELECT sum(n) FROM t", "3");
+            session.assert_result("SELECT sum(n) FROM t", "3");
         }
     }
 }
@@ -123,10 +123,10 @@ fn settings_keep_their_sources_and_follow_reloads() {
         .run("ALTER ROLE postgres SET work_mem = '3MB'; ALTER ROLE postgres SET lock_timeout = '1h'");
     configure("on");
     assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
-    session.check(SETTINGS_QUERY, "0 0 default, on on configuration file, 2048 1024 session");
+    session.assert_result(SETTINGS_QUERY, "0 0 default, on on configuration file, 2048 1024 session");
     cluster.wait_for_readers();
     configure("local");
-    session.check("RESET work_mem; SHOW work_mem; SHOW synchronous_commit", "1MB\nlocal");
+    session.assert_result("RESET work_mem; SHOW work_mem; SHOW synchronous_commit", "1MB\nlocal");
 }
 
 #[test]
@@ -148,16 +148,16 @@ fn session_state_is_moved_but_a_terminated_session_is_not() {
     let pid = victim.run("SELECT pg_backend_pid()");
     let mut open = cluster.connect_writer().after_running("BEGIN");
     switch_over(&cluster, || {
-        open.check(&format!("SELECT pg_terminate_backend({pid}); DROP TABLE dropped; COMMIT"), "t")
+        open.assert_result(&format!("SELECT pg_terminate_backend({pid}); DROP TABLE dropped; COMMIT"), "t")
     });
     assert!(victim.read_result().is_err_and(|error| error.starts_with("57P01")));
-    session.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
-    session.check(UNCHANGED_STATE_SQL, &before);
-    session.check("SELECT random()", random.trim());
-    session.check("SELECT nextval('s')", "2");
-    session.check("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'moment'", "2");
-    session.check("SET TimeZone = 'Asia/Tokyo'; EXECUTE unused", "2020-01-01 09:00:00+09");
-    stale.check("EXECUTE p", "42P01 relation \"dropped\" does not exist");
+    session.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    session.assert_result(UNCHANGED_STATE_SQL, &before);
+    session.assert_result("SELECT random()", random.trim());
+    session.assert_result("SELECT nextval('s')", "2");
+    session.assert_result("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'moment'", "2");
+    session.assert_result("SET TimeZone = 'Asia/Tokyo'; EXECUTE unused", "2020-01-01 09:00:00+09");
+    stale.assert_result("EXECUTE p", "42P01 relation \"dropped\" does not exist");
 }
 
 /// Checks that a failover requested through the writer's web console does not wait for that HTTP request to finish.
@@ -180,5 +180,5 @@ fn the_writers_console_fails_over_without_waiting_for_itself() {
     let ticket: String = serde_json::from_str(&ask("none", login).expect("an answer")).expect("a ticket");
     let mut session = cluster.connect_writer();
     let _cut_off = ask(&ticket, json!({ "ask": "failover", "to": 2 }));
-    session.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    session.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
 }

@@ -13,7 +13,7 @@ pub fn host_address(machine: usize) -> String {
     format!("fd77::{machine}")
 }
 
-pub fn address(machine: usize, port: u16) -> SocketAddr {
+pub fn machine_address(machine: usize, port: u16) -> SocketAddr {
     SocketAddr::new(host_address(machine).parse().expect("an address"), port)
 }
 

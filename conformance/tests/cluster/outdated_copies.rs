@@ -100,7 +100,7 @@ impl DataDir {
     fn start_and_coalesce(&self) -> Server {
         let server = self.start();
         wait("old chunks are recycled", || match self.is_embedded {
-            true => (1.0..=2.0).contains(&self.metric("redoubt_log_chunks")),
+            true => (1.0..=2.0).contains(&self.read_metric("redoubt_log_chunks")),
             false => {
                 [1, 3, 5].into_iter().all(|node| (1..=2).contains(&self.node_counter(node, "chunks_in_use")))
             }
@@ -114,7 +114,7 @@ impl DataDir {
         self.start_and_coalesce()
     }
 
-    fn metric(&self, name: &str) -> f64 {
+    fn read_metric(&self, name: &str) -> f64 {
         read_metrics(self.metrics_port, [name]).map_or(-1.0, |[value]| value)
     }
 
@@ -231,7 +231,7 @@ fn page_report<'a>(document: &'a Value, table: &str) -> &'a Value {
 }
 
 /// Returns one field of each copy in a page's entry.
-fn copy_fields(evidence: &Value, name: &str) -> Vec<u64> {
+fn field_of_each_copy(evidence: &Value, name: &str) -> Vec<u64> {
     let copies = evidence["copies"].as_array().expect("copies");
     copies.iter().map(|copy| copy[name].as_u64().unwrap_or(0)).collect()
 }
@@ -253,7 +253,7 @@ fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
     );
     let server = home.start_and_coalesce();
     home.assert_ctl_output("check --copies", EXIT_DAMAGED, ", 3 differ");
-    assert_eq!((home.recorded_page_count(), home.metric("redoubt_differing_pages")), (3, 3.0));
+    assert_eq!((home.recorded_page_count(), home.read_metric("redoubt_differing_pages")), (3, 3.0));
     // A check of the tables alone does not clear the recorded differences.
     home.run_ctl("check -d template1", 0);
     assert_eq!(home.recorded_page_count(), 3);
@@ -265,8 +265,8 @@ fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
         [&outdated["verdict"], &lacking["verdict"], &diverged["verdict"]],
         ["outdated", "outdated", "diverged"]
     );
-    assert_eq!(copy_fields(outdated, "items"), [2, 1, 2, 2, 1, 2]);
-    assert_eq!(copy_fields(lacking, "items"), [2, 0, 2, 2, 0, 2]);
+    assert_eq!(field_of_each_copy(outdated, "items"), [2, 1, 2, 2, 1, 2]);
+    assert_eq!(field_of_each_copy(lacking, "items"), [2, 0, 2, 2, 0, 2]);
     let page = format!("repair --page {}", diverged["page"]);
     home.assert_ctl_output(&page, EXIT_DAMAGED, "second of diverged");
     home.assert_ctl_output(&format!("repair --page {} --keep 1", lacking["page"]), 1, "node 1 lacks it");
@@ -290,7 +290,7 @@ fn an_encrypted_embedded_server_repairs_only_the_requested_pages() {
         "NOT REPAIRED",
     );
     home.assert_ctl_output(&format!("{page} --restore {saved}"), 0, "1 repaired");
-    assert_eq!((home.recorded_page_count(), home.metric("redoubt_differing_pages")), (0, 0.0));
+    assert_eq!((home.recorded_page_count(), home.read_metric("redoubt_differing_pages")), (0, 0.0));
 
     assert_eq!(server.stop(), Some(0));
     let server = home.start();
@@ -305,7 +305,7 @@ fn a_copy_that_coalescing_overwrites_can_be_restored() {
     let server = home.start_and_coalesce();
     let document = home.run_ctl_json("repair", EXIT_DAMAGED);
     let diverged = page_report(&document, "diverged");
-    let (page, lsns) = (&diverged["page"], copy_fields(diverged, "lsn"));
+    let (page, lsns) = (&diverged["page"], field_of_each_copy(diverged, "lsn"));
     home.assert_ctl_output("check --copies", EXIT_DAMAGED, ", 1 differ");
     assert_eq!(fs::read_dir(home.dir.join("saved_pages")).expect("listed").count(), 2);
 
@@ -337,7 +337,8 @@ fn diverged_nodes_are_repaired_from_the_minority() {
     let node = home.restart_node(&redoubt_binary(), 1);
     let document = home.run_ctl_json("repair", EXIT_DAMAGED);
     let diverged = page_report(&document, "diverged");
-    let (lsns, unapplied) = (copy_fields(diverged, "lsn"), copy_fields(diverged, "unapplied_lsn"));
+    let (lsns, unapplied) =
+        (field_of_each_copy(diverged, "lsn"), field_of_each_copy(diverged, "unapplied_lsn"));
     assert!(diverged["verdict"] == "diverged" && lsns[0] < lsns[1] && lsns[1] == lsns[2], "{diverged:#}");
     assert!(unapplied[0] > lsns[0] && unapplied[1..] == [0, 0], "{diverged:#}");
     home.assert_ctl_output("check", EXIT_DAMAGED, "DAMAGED: the storage nodes' copies: pages that differ: 3");
@@ -364,7 +365,7 @@ fn the_scrub_reports_a_difference_without_repairing_it() {
     let server = home.start_and_coalesce();
     // The scrub begins after a minute, and compares 64 pages per second.
     let begun = std::time::Instant::now();
-    while home.metric("redoubt_differing_pages") < 1.0 {
+    while home.read_metric("redoubt_differing_pages") < 1.0 {
         assert!(begun.elapsed().as_secs() < 600, "the scrub has found nothing:\n{}", server.log_tail());
         std::thread::park_timeout(std::time::Duration::from_millis(200));
     }
@@ -437,9 +438,9 @@ fn pages_damaged_by_the_last_release_are_repaired() {
 
     let server = home.start();
     let document = home.run_ctl_json("repair", EXIT_DAMAGED);
-    assert_eq!(copy_fields(page_report(&document, "outdated"), "items"), [1, 2, 2]);
+    assert_eq!(field_of_each_copy(page_report(&document, "outdated"), "items"), [1, 2, 2]);
     let diverged = page_report(&document, "diverged");
-    let lsns = copy_fields(diverged, "lsn");
+    let lsns = field_of_each_copy(diverged, "lsn");
     assert!(diverged["verdict"] == "diverged" && lsns[0] > lsns[1], "{diverged:#}");
     home.assert_ctl_output("repair --keep 3 --all", 1, "its copies have diverged");
     for page in home.run_ctl_json("repair", EXIT_DAMAGED)["pages"].as_array().expect("pages") {

@@ -155,7 +155,7 @@ fn partial_tls_records_and_key_updates_survive_an_upgrade_with_every_cipher() {
     let server = Server::start_from_command(command, &dir, port);
     let mut clients = redoubt_conformance::CIPHER_SUITES.map(|cipher| OpensslClient::connect(port, cipher));
     clients[..3].iter_mut().for_each(OpensslClient::update_keys);
-    clients.iter_mut().for_each(OpensslClient::begin_query);
+    clients.iter_mut().for_each(OpensslClient::send_half_of_query);
     let _holder = Client::connect(port).after_running("SELECT pg_advisory_lock(1, 2)");
     let said =
         Command::new(redoubt_binary()).args(["ctl", "upgrade", "-D"]).arg(&dir).output().expect("it starts");
@@ -166,7 +166,7 @@ fn partial_tls_records_and_key_updates_survive_an_upgrade_with_every_cipher() {
 }
 
 #[test]
-fn sessions_of_rustls_are_closed_cleanly_in_a_switchover() {
+fn sessions_using_rustls_are_closed_cleanly_in_a_switchover() {
     let certificates = Certificates::new();
     let cluster = Cluster::start_with(1, |_| [certificates.settings(), vec!["--copies=1".into()]].concat());
     let mut earlier = OpensslClient::connect(cluster.server.port, "-tls1_3");
@@ -203,7 +203,7 @@ fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
     let said = std::thread::scope(|scope| {
         let switchover = scope.spawn(|| cluster.run_unfiltered("ctl failover"));
         while !switchover.is_finished() {
-            rival.check(
+            rival.assert_result(
                 "SELECT CASE WHEN pg_is_in_recovery() THEN false ELSE pg_try_advisory_xact_lock(1) END",
                 "f",
             );
@@ -215,8 +215,8 @@ fn locks_of_moving_sessions_cannot_be_taken_and_ended_sessions_are_reported() {
         assert!(said.contains(&line), "{said}");
         assert!(client.read_result().is_err_and(|error| error.starts_with("57P01")), "{line}");
     }
-    holder.check(&format!("{INSTANCE_AND_ROLE_QUERY}, pg_advisory_unlock(1)"), "instance-2|f|t");
-    rival.check("SELECT pg_try_advisory_lock(1)", "t");
+    holder.assert_result(&format!("{INSTANCE_AND_ROLE_QUERY}, pg_advisory_unlock(1)"), "instance-2|f|t");
+    rival.assert_result("SELECT pg_try_advisory_lock(1)", "t");
 }
 
 #[test]
@@ -231,8 +231,8 @@ fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
         cluster.kill("instance-2");
         holder.run("COMMIT");
     });
-    cluster.connect_writer().check("SELECT pg_try_advisory_lock(1), pg_try_advisory_lock(2)", "f|t");
-    holder.check("SELECT pg_advisory_unlock(1)", "t");
+    cluster.connect_writer().assert_result("SELECT pg_try_advisory_lock(1), pg_try_advisory_lock(2)", "f|t");
+    holder.assert_result("SELECT pg_advisory_unlock(1)", "t");
 }
 
 /// Checks that a list of sessions left over from a switchover (the session manifest) does not affect a later writer.
@@ -255,14 +255,14 @@ fn an_unconsumed_session_manifest_does_not_affect_a_later_writer() {
         wait("the manifest is stored", || stored.exists());
         fs::read(&stored).expect("read")
     });
-    holder.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    holder.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     cluster.wait_for_readers();
     fs::write(&stored, untaken).expect("written");
     cluster.kill("instance-2");
     cluster
         .connect_writer()
         .after_running("SET statement_timeout = '30s'")
-        .check("SELECT pg_try_advisory_lock(1)", "t");
+        .assert_result("SELECT pg_try_advisory_lock(1)", "t");
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn a_readers_session_keeps_its_lock_in_an_upgrade() {
     let mut holder = cluster.connect_reader().after_running("SELECT pg_advisory_lock(1)");
     let said = cluster.run_unfiltered("ctl upgrade");
     assert!(said.contains("sessions of instance-2: 1 moved, 0 ended"), "{said}");
-    holder.check("SELECT pg_advisory_unlock(1)", "t");
+    holder.assert_result("SELECT pg_advisory_unlock(1)", "t");
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     );
     open.run("COMMIT");
     assert!(upgrade.wait().expect("it ends").success());
-    open.check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    open.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
 }
 
 #[test]

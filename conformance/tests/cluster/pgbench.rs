@@ -74,7 +74,7 @@ fn sums_agree_after_kills_and_switchovers() {
         cluster
             .connect_instance(id)
             .after_running("SET redoubt.read_consistency = session")
-            .check(BALANCE_SUMS_QUERY, &sums);
+            .assert_result(BALANCE_SUMS_QUERY, &sums);
     }
     println!("{acknowledged} transactions of pgbench");
     if let Some(path) = std::env::var_os("REDOUBT_CHART") {

@@ -29,13 +29,13 @@ fn pooled_clients_survive_a_switchover_and_a_failover() {
     let connect = |database| Client::connect_at(loopback_address(port), database).expect("a session");
     let mut clients: Vec<_> = (0..60).map(|_| connect("shop")).collect();
     clients[0].run("CREATE TABLE t (n int); SET timezone = 'Asia/Tokyo'");
-    connect("shop_read").check(INSTANCE_AND_ROLE_QUERY, "instance-2|t");
+    connect("shop_read").assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|t");
     let mut all_write_at = |writer: &str| {
-        clients
-            .iter_mut()
-            .for_each(|client| client.send(&format!("INSERT INTO t VALUES (1); {INSTANCE_AND_ROLE_QUERY}")));
+        clients.iter_mut().for_each(|client| {
+            client.send_query(&format!("INSERT INTO t VALUES (1); {INSTANCE_AND_ROLE_QUERY}"))
+        });
         clients.iter_mut().for_each(|client| assert_eq!(client.read_result().as_deref(), Ok(writer)));
-        clients[0].check("SHOW timezone", "Asia/Tokyo");
+        clients[0].assert_result("SHOW timezone", "Asia/Tokyo");
     };
     all_write_at("instance-1|f");
     cluster.run("ctl failover");
@@ -45,7 +45,7 @@ fn pooled_clients_survive_a_switchover_and_a_failover() {
     let mut open = connect("shop").after_running("BEGIN; INSERT INTO t VALUES (1000)");
     cluster.kill("writer");
     assert!(open.read_result().is_err(), "a client in a transaction is disconnected");
-    cluster.connect_writer().check(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
+    cluster.connect_writer().assert_result(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
     all_write_at("instance-1|f");
     wait("readers see every commit", || connect("shop_read").run("SELECT sum(n) FROM t") == "180");
 }

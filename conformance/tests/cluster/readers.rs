@@ -12,8 +12,8 @@ fn a_reader_audits_its_sessions_and_shows_its_buffers() {
     let cluster = Cluster::start(1, &["shared_preload_libraries=pgaudit", "pgaudit.role=auditor"]);
     cluster.connect_writer().run("CREATE EXTENSION pg_buffercache; CREATE ROLE auditor; CREATE TABLE t AS SELECT 1; GRANT SELECT ON t TO auditor");
     let mut reader = cluster.connect_reader();
-    reader.check("SELECT pg_is_in_recovery() FROM t", "t");
-    reader.check("SELECT count(*) FROM pg_buffercache WHERE relfilenode = pg_relation_filenode('t') AND relforknumber = 0", "1");
+    reader.assert_result("SELECT pg_is_in_recovery() FROM t", "t");
+    reader.assert_result("SELECT count(*) FROM pg_buffercache WHERE relfilenode = pg_relation_filenode('t') AND relforknumber = 0", "1");
     let entry = "AUDIT: OBJECT,1,1,READ,SELECT,TABLE,public.t,SELECT pg_is_in_recovery() FROM t";
     assert!(
         redoubt_conformance::Server::read_log(&cluster.server.dir).contains(entry),
@@ -56,23 +56,26 @@ fn a_reader_is_a_hot_standby() {
         ("WAIT FOR LSN 'x'", "22P02 invalid input syntax for type pg_lsn: \"x\""),
         ("DISCARD ALL", ""),
     ] {
-        reader.check(sql, expect);
+        reader.assert_result(sql, expect);
     }
-    writer.check("SELECT application_name, replay_lsn <= sent_lsn FROM pg_stat_replication", "instance-2|t");
-    writer.check(
+    writer.assert_result(
+        "SELECT application_name, replay_lsn <= sent_lsn FROM pg_stat_replication",
+        "instance-2|t",
+    );
+    writer.assert_result(
         "SELECT server_id FROM aurora_replica_status() WHERE session_id = 'MASTER_SESSION_ID'",
         "instance-1",
     );
-    writer.check("SELECT pg_promote()", "55000 recovery is not in progress");
+    writer.assert_result("SELECT pg_promote()", "55000 recovery is not in progress");
     for round in 0..50 {
         writer.run(&format!("UPDATE t SET id = {round}"));
         let lsn = writer.run("SELECT pg_current_wal_lsn()");
-        reader.check(
+        reader.assert_result(
             &format!("WAIT FOR LSN '{lsn}'; SELECT id, pg_last_wal_replay_lsn() >= '{lsn}' FROM t"),
             &format!("{round}|t"),
         );
         writer.run("BEGIN; SET LOCAL synchronous_commit = remote_apply; UPDATE t SET id = -1; COMMIT");
-        reader.check("TABLE t", "-1");
+        reader.assert_result("TABLE t", "-1");
     }
 }
 
@@ -124,14 +127,14 @@ fn indexes_of_every_kind_grow_under_a_reader_and_after_its_promotion() {
     let mut reader = cluster.connect_reader();
     for round in 0..4 {
         if round == 3 {
-            reader.check("SELECT pg_promote()", "t");
+            reader.assert_result("SELECT pg_promote()", "t");
         }
         let (first, last) = (round * 1500, round * 1500 + 1499);
         writer.run(&format!("DELETE FROM t; INSERT INTO t SELECT g, g, ARRAY[g], point(g, 0) FROM generate_series({first}, {last}) g"));
         reader.run("SELECT 1");
         writer.run("VACUUM t");
         for condition in ["b = N", "r = N", "a @> ARRAY[N]", "p ~= point(N, 0)"] {
-            reader.check(
+            reader.assert_result(
                 &format!("SELECT b FROM t WHERE {}", condition.replace('N', &last.to_string())),
                 &last.to_string(),
             );
@@ -153,10 +156,10 @@ fn vacuum_waits_for_readers_under_every_writer() {
         );
         writer.run("VACUUM t");
         cluster.connect_instance(3).run("SELECT 1");
-        old.check("SELECT count(*), sum(n) FROM t", "4000|4000");
+        old.assert_result("SELECT count(*), sum(n) FROM t", "4000|4000");
         cluster.wait_for_readers();
     }
-    old.check("COMMIT; SELECT sum(n) FROM t", "12000");
+    old.assert_result("COMMIT; SELECT sum(n) FROM t", "12000");
     writer.run("DELETE FROM t");
     wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
 }
@@ -172,8 +175,8 @@ fn a_reader_that_attaches_late_sees_which_transactions_had_committed() {
     let mut reader =
         cluster.connect_reader().after_running("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     slow.run("COMMIT");
-    cluster.connect_reader().check("SELECT sum(id) FROM t", "11");
-    reader.check("SELECT sum(id) FROM t", "10");
+    cluster.connect_reader().assert_result("SELECT sum(id) FROM t", "11");
+    reader.assert_result("SELECT sum(id) FROM t", "10");
 }
 
 #[test]
@@ -185,10 +188,10 @@ fn exclusive_locks_wait_for_reader_sessions_and_then_terminate_them() {
     let mut observer = cluster.connect_instance(2);
     writer.run("TRUNCATE t");
     wait("replay waits", || observer.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
-    holder.check("SELECT count(*) FROM t", "4000");
+    holder.assert_result("SELECT count(*) FROM t", "4000");
     observer.after_running("ALTER SYSTEM SET max_standby_streaming_delay = 0").run("SELECT pg_reload_conf()");
     assert_eq!(holder.read_result(), Err(RECOVERY_CONFLICT_ERROR.into()));
-    cluster.connect_reader().check("SELECT count(*) FROM t", "0");
+    cluster.connect_reader().assert_result("SELECT count(*) FROM t", "0");
     let mut inside =
         Client::connect_at(crate::loopback_address(cluster.server.port + 1), "other").expect("a session");
     writer.run("DROP DATABASE other");
@@ -218,8 +221,8 @@ fn vacuum_truncates_a_table_under_a_reader_s_scan() {
         writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "8192"
     });
     writer.run("INSERT INTO t SELECT generate_series(3, 100)");
-    cluster.connect_reader().check("SELECT count(*) FROM t", "100");
-    scanning.check("FETCH ALL c", "2");
+    cluster.connect_reader().assert_result("SELECT count(*) FROM t", "100");
+    scanning.assert_result("FETCH ALL c", "2");
 }
 
 #[test]
@@ -230,11 +233,11 @@ fn an_unresponsive_reader_expires_and_rejoins() {
     let paused = cluster.pause("instance-2");
     writer.run("DELETE FROM t");
     wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
-    cluster.connect_reader().check(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
+    cluster.connect_reader().assert_result(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
     drop(paused);
     assert_eq!(old.read_result(), Err("72000 snapshot too old".into()));
     cluster.wait_for_readers();
-    cluster.connect_instance(2).check("SELECT count(*) FROM t", "0");
+    cluster.connect_instance(2).assert_result("SELECT count(*) FROM t", "0");
 }
 
 #[test]
@@ -244,11 +247,11 @@ fn a_reader_s_column_cache_follows_the_writer() {
     let mut writer = cluster.connect_writer().after_running(CREATE_TABLE_SQL);
     let mut reader = cluster.connect_reader().after_running("SET redoubt.executor = datafusion");
     for round in 0..10 {
-        writer.check(&format!("BEGIN; UPDATE t SET n = 2 WHERE id % 1000 = {round}"), "");
-        reader.check("SELECT sum(n) FROM t", &(4000 + 4 * round).to_string());
-        writer.check("SET synchronous_commit = remote_apply; COMMIT", "");
+        writer.assert_result(&format!("BEGIN; UPDATE t SET n = 2 WHERE id % 1000 = {round}"), "");
+        reader.assert_result("SELECT sum(n) FROM t", &(4000 + 4 * round).to_string());
+        writer.assert_result("SET synchronous_commit = remote_apply; COMMIT", "");
     }
-    reader.check("RESET redoubt.executor; SELECT blks_hit > 0 FROM redoubt_column_cache()", "t");
+    reader.assert_result("RESET redoubt.executor; SELECT blks_hit > 0 FROM redoubt_column_cache()", "t");
 }
 
 #[test]
@@ -261,6 +264,6 @@ fn session_consistency_includes_asynchronous_commits() {
     let mut reader = cluster.connect_reader();
     for n in 1..=50 {
         writer.run(&format!("INSERT INTO t VALUES ({n})"));
-        reader.check("SELECT max(n) FROM t", &n.to_string());
+        reader.assert_result("SELECT max(n) FROM t", &n.to_string());
     }
 }

@@ -34,7 +34,7 @@ fn read_only_files_give_the_same_output_on_a_reader() {
     let cluster = Cluster::start(1, &[]);
     let on_writer = run_pg_regress(&suite, cluster.server.port, &format!("test_setup {READ_ONLY_FILES}"));
     // This query waits until the reader has replayed the writer's commits.
-    cluster.connect_reader().check(INSTANCE_AND_ROLE_QUERY, "instance-2|t");
+    cluster.connect_reader().assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|t");
     let on_reader =
         run_pg_regress(&suite, cluster.server.port + 1, &format!("--use-existing {READ_ONLY_FILES}"));
     let read = |path: &Path| std::fs::read(path).expect("an output");

@@ -1,7 +1,7 @@
 //! Tests that a cluster of the last release keeps serving while its members are upgraded. `make test-upgrade` runs
 //! these tests with that release and the two before it.
 
-use crate::maintenance::{install, runs_from, upgrade_under_load};
+use crate::maintenance::{install_binary, process_runs_binary, upgrade_under_load};
 use crate::network::command_output;
 use crate::{Client, Cluster, INSTANCE_AND_ROLE_QUERY, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir, unused_port};
@@ -50,7 +50,7 @@ fn has_current_format(old: &Path) -> bool {
 }
 
 fn check_documents(mut client: Client) {
-    (1..=20).for_each(|n| client.check(&format!("SELECT count(*) FROM v WHERE j = '[{n}]'"), "1"));
+    (1..=20).for_each(|n| client.assert_result(&format!("SELECT count(*) FROM v WHERE j = '[{n}]'"), "1"));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn every_layout_is_upgraded_under_load() {
     {
         let (home, (port, _reserved)) = (scratch_dir("release"), reserve_ports());
         let (binary, dir) = (home.join("redoubt"), home.join("data"));
-        install(&old, &binary);
+        install_binary(&old, &binary);
         let mut command = Command::new(&binary);
         command.args(Server::command(&dir, port, mode).get_args());
         command.args([
@@ -74,14 +74,14 @@ fn every_layout_is_upgraded_under_load() {
         let ctl = |words: &[&str]| {
             command_output(Command::new(redoubt_binary()).arg("ctl").args(words).arg("-D").arg(&dir))
         };
-        install(&redoubt_binary(), &binary);
+        install_binary(&redoubt_binary(), &binary);
         check_documents(upgrade_under_load(port, port + readers_offset, || {
             ctl(&["upgrade"]).unwrap_or_else(|error| error)
         }));
         check_documents(Client::connect(port + readers_offset));
         ctl(&["backup", "drill"]).expect("the archive is whole");
         server.assert_integrity();
-        install(&old, &binary);
+        install_binary(&old, &binary);
         if has_current_format(&old) {
             server.psql("DROP TABLE t");
             check_documents(upgrade_under_load(port, port + readers_offset, || {
@@ -113,7 +113,7 @@ fn sessions_move_from_the_last_release() {
     let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
     let binary = home.join("redoubt");
-    install(&old, &binary);
+    install_binary(&old, &binary);
     let cluster = Cluster::start_at(&binary, home.join("data"), 1, |_| Vec::new());
     let mut listener = cluster.connect_writer().after_running("LISTEN news");
     let mut session = cluster.connect_writer().after_running(
@@ -123,9 +123,9 @@ fn sessions_move_from_the_last_release() {
         .connect_writer()
         .after_running("ALTER SYSTEM SET lock_timeout = '1h'")
         .run("SELECT pg_reload_conf()");
-    install(&redoubt_binary(), &binary);
+    install_binary(&redoubt_binary(), &binary);
     cluster.run("ctl upgrade");
-    session.check(
+    session.assert_result(
         "EXECUTE one; SELECT lastval(); SHOW work_mem; SHOW my.own; SHOW lock_timeout",
         "1\n1\n2MB\nx\n1h",
     );
@@ -144,14 +144,17 @@ fn an_old_reader_follows_a_new_writer_only_in_its_format() {
     let Some(old) = last_release_binary() else { return };
     let home = scratch_dir("release");
     let binary = home.join("redoubt");
-    install(&old, &binary);
+    install_binary(&old, &binary);
     let cluster = Cluster::start_at(&binary, home.join("data"), 2, |_| Vec::new());
     let is_new = |reader: &serde_json::Value| {
-        runs_from(&members::member_pid(&cluster.server.dir, &format!("instance-{}", reader["id"])), &binary)
+        process_runs_binary(
+            &members::member_pid(&cluster.server.dir, &format!("instance-{}", reader["id"])),
+            &binary,
+        )
     };
     let new_readers = || cluster.instances_with_role("reader").into_iter().filter(is_new).count();
     cluster.connect_writer().run(CREATE_DOCUMENTS_SQL);
-    install(&redoubt_binary(), &binary);
+    install_binary(&redoubt_binary(), &binary);
     cluster.kill("instance-2");
     wait("it is back", || {
         Client::connect_at(crate::loopback_address(cluster.server.port + 3), "postgres").is_ok()
@@ -170,7 +173,7 @@ fn an_old_reader_follows_a_new_writer_only_in_its_format() {
     cluster
         .connect_writer()
         .after_running("UPDATE d SET j = j")
-        .check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+        .assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     check_documents(upgrade_under_load(cluster.server.port, cluster.server.port + 1, || {
         cluster.run("ctl upgrade")
     }));

@@ -51,7 +51,7 @@ impl Postgres {
         Postgres { target, home }
     }
 
-    pub(crate) fn client(&self) -> Client {
+    pub(crate) fn connect(&self) -> Client {
         Client::connect(self.target.port)
     }
 }
@@ -112,7 +112,7 @@ fn check_same_contents(publisher: &mut Client, subscriber: &mut Client) {
 fn postgresql_follows_through_failover_and_switchover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
     cluster.connect_writer().after_running(SCHEMA_SQL).run(CREATE_PUBLICATION_SQL);
-    let mut subscriber = postgres.client().after_running(SCHEMA_SQL);
+    let mut subscriber = postgres.connect().after_running(SCHEMA_SQL);
     run_under_load(cluster.server.port, |go_on| {
         subscriber.run(&create_subscription_sql(cluster.server.port));
         wait_for(&mut subscriber, IS_INITIAL_COPY_DONE_QUERY, "t");
@@ -134,13 +134,13 @@ fn postgresql_follows_through_failover_and_switchover() {
     );
     wait_for(&mut publisher, &progress, "s|streaming|t");
     subscriber.run("DROP SUBSCRIPTION s");
-    publisher.check("SELECT count(*) FROM pg_replication_slots", "0");
+    publisher.assert_result("SELECT count(*) FROM pg_replication_slots", "0");
 }
 
 #[test]
 fn a_subscription_follows_postgresql_through_failover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
-    let mut publisher = postgres.client().after_running(SCHEMA_SQL).after_running(CREATE_PUBLICATION_SQL);
+    let mut publisher = postgres.connect().after_running(SCHEMA_SQL).after_running(CREATE_PUBLICATION_SQL);
     run_under_load(postgres.target.port, |go_on| {
         // The stream contains commits that are also in the initial copy.
         let mut subscriber = cluster
@@ -148,7 +148,7 @@ fn a_subscription_follows_postgresql_through_failover() {
             .after_running(SCHEMA_SQL)
             .after_running(&(create_subscription_sql(postgres.target.port) + " WITH (enabled = false)"));
         go_on();
-        postgres.client().run("SELECT pg_copy_logical_replication_slot('s', 'stale')");
+        postgres.connect().run("SELECT pg_copy_logical_replication_slot('s', 'stale')");
         subscriber.run("ALTER SUBSCRIPTION s ENABLE");
         wait_for(&mut subscriber, IS_INITIAL_COPY_DONE_QUERY, "t");
         go_on();
@@ -187,12 +187,12 @@ fn a_subscription_follows_postgresql_through_failover() {
     ));
     wait_for(&mut subscriber, "SELECT id, n FROM counter ORDER BY 1", "2|0\n4|1");
     subscriber.run("DROP SUBSCRIPTION s");
-    publisher.check("SELECT slot_name FROM pg_replication_slots", "s");
+    publisher.assert_result("SELECT slot_name FROM pg_replication_slots", "s");
     foreign_tables_log_in_by_password(&postgres, subscriber);
 }
 
 fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
-    let mut there = postgres.client().after_running(
+    let mut there = postgres.connect().after_running(
         "CREATE USER scram SUPERUSER PASSWORD 'secret'; CREATE USER clear SUPERUSER PASSWORD 'secret';
          SET password_encryption = md5; CREATE USER md5 SUPERUSER PASSWORD 'secret'",
     );
@@ -214,8 +214,8 @@ fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
     for user in ["scram", "md5", "clear"] {
         here.run(&format!("ALTER USER MAPPING FOR plain SERVER pg OPTIONS (SET user '{user}'); UPDATE far.counter SET n = n + 1 WHERE id = 4"));
     }
-    there.check("SELECT n FROM counter ORDER BY id", "1\n1\n4");
-    here.check(
+    there.assert_result("SELECT n FROM counter ORDER BY id", "1\n1\n4");
+    here.assert_result(
         "ALTER SERVER pg OPTIONS (sslmode 'require'); TABLE far.counter",
         "08001 could not connect to server \"pg\"",
     );
@@ -225,12 +225,12 @@ fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
 fn a_subscription_rejects_a_publisher_that_was_rewound() {
     let (cluster, [later, earlier]) = (Cluster::start(0, SETTINGS), [(); 2].map(|()| Postgres::start()));
     let mut publisher = later
-        .client()
+        .connect()
         .after_running(SCHEMA_SQL)
         .after_running(CREATE_PUBLICATION_SQL)
         .after_running("SELECT pg_switch_wal()");
     earlier
-        .client()
+        .connect()
         .after_running(SCHEMA_SQL)
         .after_running(CREATE_PUBLICATION_SQL)
         .run("SELECT pg_create_logical_replication_slot('s', 'pgoutput')");

@@ -29,13 +29,13 @@ fn changes_are_not_replicated_back_to_their_origin() {
     for (n, rows) in [(1, "1"), (2, "1\n2"), (3, "1\n2\n3")] {
         east.run(&format!("INSERT INTO t VALUES ({n})"));
         wait_for(&mut west, "SELECT max(n) FROM t", &n.to_string());
-        west.check("TABLE t ORDER BY 1", rows);
+        west.assert_result("TABLE t ORDER BY 1", rows);
         std::mem::swap(&mut east, &mut west);
     }
     east.run("ALTER SUBSCRIPTION s DISABLE");
     wait_for(&mut west, "SELECT active, failover FROM pg_replication_slots", "f|t");
     east.run("ALTER SUBSCRIPTION s SET (failover = false)");
-    west.check("SELECT failover FROM pg_replication_slots", "f");
+    west.assert_result("SELECT failover FROM pg_replication_slots", "f");
 }
 
 #[test]
@@ -54,8 +54,10 @@ fn changes_are_applied_with_the_privileges_of_an_owner() {
     subscriber.run("DELETE FROM t");
     publisher.run("UPDATE t SET n = 0; DELETE FROM t; INSERT INTO t VALUES (2), (1); UPDATE t SET n = n + 2");
     wait_for(&mut subscriber, "TABLE t ORDER BY 1", "3|6|app\n4|8|app");
-    subscriber
-        .check("SELECT confl_update_missing, confl_delete_missing FROM pg_stat_subscription_stats", "1|1");
+    subscriber.assert_result(
+        "SELECT confl_update_missing, confl_delete_missing FROM pg_stat_subscription_stats",
+        "1|1",
+    );
     subscriber.run("ALTER SUBSCRIPTION s OWNER TO mover");
     publisher.run("INSERT INTO t VALUES (5)");
     for (error, next) in [
@@ -65,7 +67,7 @@ fn changes_are_applied_with_the_privileges_of_an_owner() {
         ("row-level security", "ALTER TABLE t DISABLE ROW LEVEL SECURITY"),
     ] {
         crate::wait(error, || {
-            subscriber.check("SELECT count(*) FROM t", "2");
+            subscriber.assert_result("SELECT count(*) FROM t", "2");
             Server::read_log(&servers[1].dir).contains(error)
         });
         subscriber.run(next);

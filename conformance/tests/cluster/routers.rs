@@ -1,6 +1,6 @@
 //! Tests two routers that run as processes on the loopback interface, with one etcd.
 
-use crate::maintenance::{install, runs_from, upgrade_under_load};
+use crate::maintenance::{install_binary, process_runs_binary, upgrade_under_load};
 use crate::network::command_output;
 use crate::{Client, INSTANCE_AND_ROLE_QUERY, PauseGuard, loopback_address, reserve_ports, wait};
 use redoubt_conformance::{etcd_path, members, redoubt_binary, scratch_dir};
@@ -30,7 +30,7 @@ impl Machines {
 
     fn start_from_binary(binary: &Path, settings: &str) -> Self {
         let ((first_port, _port_reservation), home) = (reserve_ports(), scratch_dir("routers"));
-        install(binary, &home.join("redoubt"));
+        install_binary(binary, &home.join("redoubt"));
         let mut all = Self {
             home,
             first_port,
@@ -164,7 +164,7 @@ fn a_reader_is_evicted_while_etcd_is_down() {
     all.start_instance(2, "");
     all.start_etcd();
     all.wait_for(all.port(1) + 1, "instance-2|t");
-    writer.check(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
+    writer.assert_result(INSTANCE_AND_ROLE_QUERY, "instance-1|f");
 }
 
 #[test]
@@ -184,8 +184,8 @@ fn a_reader_evicted_while_paused_does_not_keep_its_snapshots() {
     all.kill("i1");
     drop(paused);
     all.wait_for(all.port(2), "instance-2|f");
-    old.check("SELECT count(*) FROM t", "72000 snapshot too old");
-    Client::connect(all.port(2)).check("SELECT count(*) FROM t", "0");
+    old.assert_result("SELECT count(*) FROM t", "72000 snapshot too old");
+    Client::connect(all.port(2)).assert_result("SELECT count(*) FROM t", "0");
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn encrypted_sessions_move_between_machines() {
 
 fn check_upgrade(mut all: Machines) {
     let binary = all.home.join("redoubt");
-    install(&redoubt_binary(), &binary);
+    install_binary(&redoubt_binary(), &binary);
     let settings = all.home.join("n3/postgresql.local.conf");
     fs::write(&settings, "work_mem = plenty").expect("written");
     assert!(all.run("ctl upgrade -D i2").is_err_and(|error| error.contains("it could not start again")));
@@ -233,8 +233,8 @@ fn check_upgrade(mut all: Machines) {
         all.processes.iter().filter(|(name, _)| *name != "etcd").map(|(_, child)| child.id().to_string());
     let instances =
         [1, 2].map(|id| members::member_pid(&all.home.join(format!("i{id}")), &format!("instance-{id}")));
-    started.chain(instances).for_each(|pid| assert!(runs_from(&pid, &binary)));
-    Client::connect(all.port(1)).check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    started.chain(instances).for_each(|pid| assert!(process_runs_binary(&pid, &binary)));
+    Client::connect(all.port(1)).assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     for (dir, is_here) in [("i1", false), ("i2", true), ("n1", false)] {
         wait("only the writer's directory shows it as its own", || {
             let status = members::cluster_status(&all.home.join(dir));

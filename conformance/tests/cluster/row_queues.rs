@@ -26,20 +26,20 @@ impl QueueTest {
         Self { server, observer }
     }
 
-    fn begin(&self, sql: &str) -> Client {
+    fn begin_and_run(&self, sql: &str) -> Client {
         Client::connect(self.server.port).after_running("BEGIN").after_running(sql)
     }
 
     /// Starts a new transaction that blocks on a lock in `sql`.
     fn start_blocked(&mut self, sql: &str) -> Client {
-        let mut client = self.begin("");
-        client.send(sql);
+        let mut client = self.begin_and_run("");
+        client.send_query(sql);
         self.wait_until_blocked(&client);
         client
     }
 
     fn wait_until_blocked(&mut self, client: &Client) {
-        let is_blocked = format!("SELECT pg_blocking_pids({}) <> '{{}}'", pid(client));
+        let is_blocked = format!("SELECT pg_blocking_pids({}) <> '{{}}'", backend_pid(client));
         wait("it waits", || self.observer.run(&is_blocked) == "t");
     }
 
@@ -50,7 +50,7 @@ impl QueueTest {
     }
 }
 
-fn pid(client: &Client) -> i32 {
+fn backend_pid(client: &Client) -> i32 {
     i32::from_be_bytes(*client.cancel_key.first_chunk().expect("a process id"))
 }
 
@@ -59,24 +59,24 @@ fn waiters_get_a_row_in_the_order_of_their_arrival() {
     let mut rows = QueueTest::start(&[]);
     let merge = "MERGE INTO t USING (SELECT) s ON id = 1 WHEN MATCHED THEN UPDATE SET n = n + 1";
     let mut statements = [UPDATE_ROW_1_SQL, UPDATE_ROW_1_SQL, LOCK_ROW_1_SQL, merge].into_iter().cycle();
-    let mut holder = rows.begin(UPDATE_ROW_1_SQL);
+    let mut holder = rows.begin_and_run(UPDATE_ROW_1_SQL);
     let mut waiters = VecDeque::from_iter(statements.by_ref().take(8).map(|sql| rows.start_blocked(sql)));
     let served = "SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction'";
     for (turn, sql) in statements.take(24).enumerate() {
         holder.run(if turn % 5 == 4 { "ROLLBACK" } else { "COMMIT" });
         holder = waiters.pop_front().expect("eight wait");
         wait("one has the row", || !rows.observer.run(served).is_empty());
-        rows.observer.check(served, &pid(&holder).to_string());
+        rows.observer.assert_result(served, &backend_pid(&holder).to_string());
         holder.read_result().expect("no error");
         waiters.push_back(rows.start_blocked(sql));
     }
-    rows.observer.check("SELECT n FROM t WHERE id = 1", "15");
+    rows.observer.assert_result("SELECT n FROM t WHERE id = 1", "15");
 }
 
 #[test]
-fn waiters_leave_a_queue_that_has_moved() {
+fn waiters_can_leave_a_row_queue_after_the_row_was_updated() {
     let mut rows = QueueTest::start(&[]);
-    let mut holder = rows.begin(UPDATE_ROW_1_SQL);
+    let mut holder = rows.begin_and_run(UPDATE_ROW_1_SQL);
     let repeatable = format!("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; {UPDATE_ROW_1_SQL}");
     let [mut first, mut second, mut repeatable, mut canceled, mut last] =
         [UPDATE_ROW_1_SQL, "DELETE FROM t WHERE id = 1", &repeatable, UPDATE_ROW_1_SQL, LOCK_ROW_1_SQL]
@@ -90,14 +90,14 @@ fn waiters_leave_a_queue_that_has_moved() {
     second.read_result().expect("it has the row");
     second.run("COMMIT");
     last.read_result().expect("the row has gone");
-    rows.observer.check("SELECT count(*) FROM pg_locks WHERE locktype = 'tuple'; TABLE t", "0\n2|0");
+    rows.observer.assert_result("SELECT count(*) FROM pg_locks WHERE locktype = 'tuple'; TABLE t", "0\n2|0");
 }
 
 #[test]
 fn a_waiter_is_not_moved_behind_a_lock_that_does_not_block_it() {
     let mut rows = QueueTest::start(&[]);
-    let mut sharer = rows.begin("SELECT FROM t WHERE id = 1 FOR KEY SHARE");
-    let mut holder = rows.begin(UPDATE_ROW_1_SQL);
+    let mut sharer = rows.begin_and_run("SELECT FROM t WHERE id = 1 FOR KEY SHARE");
+    let mut holder = rows.begin_and_run(UPDATE_ROW_1_SQL);
     let [mut strong, mut weak] = [LOCK_ROW_1_SQL, UPDATE_ROW_1_SQL].map(|sql| rows.start_blocked(sql));
     holder.run("COMMIT");
     weak.read_result().expect("it passes");
@@ -109,7 +109,7 @@ fn a_waiter_is_not_moved_behind_a_lock_that_does_not_block_it() {
 #[test]
 fn a_moved_waiter_checks_for_a_deadlock_again() {
     let mut rows = QueueTest::start(&["-cdeadlock_timeout=1h", "-clog_lock_waits=on"]);
-    let mut holder = rows.begin(UPDATE_ROW_1_SQL);
+    let mut holder = rows.begin_and_run(UPDATE_ROW_1_SQL);
     let [mut first, second] = [UPDATE_ROW_1_SQL; 2].map(|sql| rows.start_blocked(sql));
     let _last =
         rows.start_blocked(&format!("SET deadlock_timeout = 1; {UPDATE_ROW_2_SQL}; {UPDATE_ROW_1_SQL}"));
@@ -119,9 +119,12 @@ fn a_moved_waiter_checks_for_a_deadlock_again() {
     holder.run("COMMIT");
     first.read_result().expect("it has the row");
     wait("it has looked again", || checks() == 2);
-    let is_behind = format!("SELECT {} = ANY (pg_blocking_pids({}))", pid(&first), pid(&second));
+    let is_behind =
+        format!("SELECT {} = ANY (pg_blocking_pids({}))", backend_pid(&first), backend_pid(&second));
     wait("the next waits", || rows.observer.run(&is_behind) == "t");
-    first.after_running("SET deadlock_timeout = 1").check(UPDATE_ROW_2_SQL, "40P01 deadlock detected");
+    first
+        .after_running("SET deadlock_timeout = 1")
+        .assert_result(UPDATE_ROW_2_SQL, "40P01 deadlock detected");
 }
 
 /// Checks that a transaction can be canceled while it waits in the admission queue. The queue keeps advancing, so a
@@ -145,10 +148,10 @@ fn a_transaction_that_waits_for_admission_can_be_canceled() {
     let crowd = Vec::from_iter(crowd.into_iter().map(std::thread::spawn));
     let mut client = Client::connect(port);
     let is_queued =
-        format!("SELECT wait_event = 'Admission' FROM pg_stat_activity WHERE pid = {}", pid(&client));
+        format!("SELECT wait_event = 'Admission' FROM pg_stat_activity WHERE pid = {}", backend_pid(&client));
     wait("a statement is canceled before it has begun", || {
         client.run("SELECT pg_advisory_xact_lock(1), setval('begun', 1)");
-        client.send("SELECT nextval('begun')");
+        client.send_query("SELECT nextval('begun')");
         if rows.observer.run(&is_queued) == "t" {
             rows.cancel(&client);
         }

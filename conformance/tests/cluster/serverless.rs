@@ -27,7 +27,7 @@ fn an_idle_cluster_pauses_and_the_next_client_is_served() {
     let port = cluster.server.port;
     std::thread::scope(|scope| {
         for port in [port, port, port + 1] {
-            scope.spawn(move || Client::connect(port).check("TABLE t", "1"));
+            scope.spawn(move || Client::connect(port).assert_result("TABLE t", "1"));
         }
     });
 
@@ -41,7 +41,7 @@ fn an_idle_cluster_pauses_and_the_next_client_is_served() {
     curl.args(["-d", r#"{"sql": "UPDATE t SET v = 2"}"#, &format!("http://127.0.0.1:{api_port}/Execute")]);
     assert!(curl.output().expect("curl is installed").status.success());
     cluster.wait_for_readers();
-    cluster.connect_reader().check("TABLE t", "2");
+    cluster.connect_reader().assert_result("TABLE t", "2");
     wait_until_paused(&cluster);
 }
 
@@ -85,9 +85,9 @@ fn the_buffer_pool_grows_with_the_load_and_shrinks_again() {
     // Use the row executor, because the column cache would serve the query without reading pages.
     client.run("SET redoubt.executor = row");
     wait("it is at its most", || {
-        client.check("SELECT count(*) FROM t", "3000");
+        client.assert_result("SELECT count(*) FROM t", "3000");
         matches!(size(), [0.02, 2000.0..2700.0])
     });
     wait("it is at its least", || matches!(size(), [0.002, ..300.0]));
-    client.check("SELECT count(*) FROM t", "3000");
+    client.assert_result("SELECT count(*) FROM t", "3000");
 }

@@ -20,17 +20,17 @@ fn a_lagging_reader_keeps_dropped_rows_and_old_commit_statuses() {
          END LOOP; END'",
     );
     let committed = writer.run("SELECT pg_current_wal_lsn()");
-    reader.check("SELECT count(*) FROM doomed", "2000");
+    reader.assert_result("SELECT count(*) FROM doomed", "2000");
     reader.run("SELECT pg_wal_replay_resume()");
     let is_discarded = format!("SELECT pg_last_wal_replay_lsn() - '{committed}' > 290");
     wait("the reader has the discards", || reader.run(&is_discarded) == "t");
     let count = "SELECT count(*), min(n % 100) FROM t";
-    reader.check(count, "99000|1");
+    reader.assert_result(count, "99000|1");
     // A newly started instance gets the commit statuses from pages alone.
     cluster.kill("writer");
-    cluster.connect_writer().check(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
+    cluster.connect_writer().assert_result(INSTANCE_AND_ROLE_QUERY, "instance-2|f");
     cluster.wait_for_readers();
-    cluster.connect_reader().check(count, "99000|1");
+    cluster.connect_reader().assert_result(count, "99000|1");
     let refill = "CREATE TABLE again AS TABLE t; SELECT count(*) FROM again";
-    cluster.connect_writer().check(refill, "99000");
+    cluster.connect_writer().assert_result(refill, "99000");
 }

@@ -17,7 +17,7 @@ fn killed_members_are_restarted_and_stopped_ones_are_not() {
     ["node-1", "node-3", "node-5", "writer"].iter().for_each(|member| cluster.kill(member));
     cluster.wait_for_readers();
     let mut writer = cluster.connect_writer().after_running("INSERT INTO t VALUES (2)");
-    writer.check("SELECT sum(n) FROM t", "3");
+    writer.assert_result("SELECT sum(n) FROM t", "3");
     writer.run("ALTER SYSTEM SET restart_after_crash = off");
     cluster.kill("node-2");
     wait_for_log(&cluster, "node-2 has ended: signal 9; not restarting it");
@@ -39,5 +39,5 @@ fn a_writer_started_by_hand_is_left_alone_while_it_lives() {
     crate::Client::connect(port).run("CREATE TABLE t AS SELECT 1");
     second.kill().and_then(|()| second.wait()).expect("it ends");
     cluster.wait_for_readers();
-    cluster.connect_writer().check("TABLE t", "1");
+    cluster.connect_writer().assert_result("TABLE t", "1");
 }

@@ -12,8 +12,8 @@ fn prepared_transactions_pass_to_the_next_writer() {
     let _open = cluster.connect_writer().after_running("BEGIN; INSERT INTO t VALUES (3)");
     writer.run("INSERT INTO t VALUES (4)");
     let mut reader = cluster.connect_reader();
-    reader.check("COMMIT PREPARED 'kept'", "25006 cannot execute COMMIT PREPARED during recovery");
-    reader.check(
+    reader.assert_result("COMMIT PREPARED 'kept'", "25006 cannot execute COMMIT PREPARED during recovery");
+    reader.assert_result(
         "BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE t",
         "0A000 cannot use serializable mode in a hot standby",
     );
@@ -24,15 +24,15 @@ fn prepared_transactions_pass_to_the_next_writer() {
     cluster.kill("writer");
     let mut writer = cluster.connect_writer().after_running("SET lock_timeout = 20");
     assert_ne!(writer.run(INSTANCE_AND_ROLE_QUERY), "instance-1|f");
-    writer.check("SELECT gid FROM pg_prepared_xacts", "kept\nundone");
+    writer.assert_result("SELECT gid FROM pg_prepared_xacts", "kept\nundone");
     for blocked in ["INSERT INTO t VALUES (1)", "TABLE u"] {
-        writer.check(blocked, "55P03 canceling statement due to lock timeout");
+        writer.assert_result(blocked, "55P03 canceling statement due to lock timeout");
     }
     writer.run("INSERT INTO t VALUES (3)");
     cluster.wait_for_readers();
     let mut all = [consistent(1), second, third];
-    all.iter_mut().for_each(|client| client.check("TABLE t ORDER BY a", "3\n4"));
+    all.iter_mut().for_each(|client| client.assert_result("TABLE t ORDER BY a", "3\n4"));
     writer.run("COMMIT PREPARED 'kept'");
     writer.run("ROLLBACK PREPARED 'undone'");
-    all.iter_mut().for_each(|client| client.check("TABLE t ORDER BY a; SELECT b FROM u", "1\n3\n4"));
+    all.iter_mut().for_each(|client| client.assert_result("TABLE t ORDER BY a; SELECT b FROM u", "1\n3\n4"));
 }

@@ -23,7 +23,7 @@ fn start(prewarm: &str) -> Cluster {
     cluster
 }
 
-fn metric(cluster: &Cluster, id: u16, name: &str) -> f64 {
+fn read_metric(cluster: &Cluster, id: u16, name: &str) -> f64 {
     read_metrics(cluster.server.port + 20 + id, [name]).map_or(0.0, |[value]| value)
 }
 
@@ -33,9 +33,9 @@ fn scan_and_count_reads(cluster: &Cluster, id: u16, sum: &str) -> f64 {
         Client::connect_at(loopback_address(cluster.server.port + 1 + id), "postgres").is_ok()
     });
     let mut session = cluster.connect_instance(id).after_running("SET redoubt.read_consistency = session");
-    let before = metric(cluster, id, "redoubt_page_reads_total");
-    session.check("SELECT sum(n) FROM t", sum);
-    metric(cluster, id, "redoubt_page_reads_total") - before
+    let before = read_metric(cluster, id, "redoubt_page_reads_total");
+    session.assert_result("SELECT sum(n) FROM t", sum);
+    read_metric(cluster, id, "redoubt_page_reads_total") - before
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn a_reader_keeps_the_pages_that_did_not_change_while_it_was_down() {
     );
     let (index, pages) = (
         cluster.server.dir.join("instance-2/file_cache/index"),
-        metric(&cluster, 2, "redoubt_file_cache_pages"),
+        read_metric(&cluster, 2, "redoubt_file_cache_pages"),
     );
     wait("the index is saved", || {
         index.metadata().is_ok_and(|file| file.len() as f64 > (pages - 50.0) * 24.0)
@@ -77,8 +77,8 @@ fn a_new_reader_fetches_the_pages_that_the_writer_has_cached() {
     let cluster = start("redoubt.prewarm=on");
     let mut reader =
         cluster.command("reader --owned").stdin(Stdio::piped()).spawn().expect("the binary starts");
-    wait("it is warm", || metric(&cluster, 3, "redoubt_page_reads_total") > 1100.0);
-    wait("its file cache fills", || metric(&cluster, 3, "redoubt_file_cache_pages") > 500.0);
+    wait("it is warm", || read_metric(&cluster, 3, "redoubt_page_reads_total") > 1100.0);
+    wait("its file cache fills", || read_metric(&cluster, 3, "redoubt_file_cache_pages") > 500.0);
     scan_and_count_reads(&cluster, 3, "8000");
     drop(reader.stdin.take());
     reader.wait().expect("it ends");

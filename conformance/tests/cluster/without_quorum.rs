@@ -10,7 +10,7 @@ fn pause_nodes(cluster: &Cluster) -> Vec<PauseGuard> {
 }
 
 fn check_next_values(client: &mut Client, values: std::ops::RangeInclusive<i64>) {
-    values.for_each(|value| client.check(NEXTVAL_QUERY, &(-5 * value).to_string()));
+    values.for_each(|value| client.assert_result(NEXTVAL_QUERY, &(-5 * value).to_string()));
 }
 
 #[test]
@@ -24,15 +24,15 @@ fn reserved_values_are_skipped_only_after_a_crash() {
     cluster.wait_for_readers();
     check_next_values(&mut client, 11..=34);
     client = client.after_running("SELECT nextval('dropped')").after_running("DROP SEQUENCE dropped");
-    client.check("SELECT last_value FROM s", "-170");
+    client.assert_result("SELECT last_value FROM s", "-170");
     check_next_values(&mut client, 35..=35);
     let paused = pause_nodes(&cluster);
     check_next_values(&mut client, 36..=60);
-    client.check("SELECT last_value FROM s", "-300");
+    client.assert_result("SELECT last_value FROM s", "-300");
     cluster.kill("instance-2");
     drop(paused);
     let mut client = cluster.connect_writer();
-    client.check("SELECT last_value FROM s", "-330");
+    client.assert_result("SELECT last_value FROM s", "-330");
     check_next_values(&mut client, 67..=72);
     cluster.wait_for_readers();
     client.run("SELECT setval('s', -500)");
@@ -64,7 +64,7 @@ fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
         client.run("INSERT INTO t VALUES (1)");
         let name = exporter.run(&format!("{BEGIN_SQL}; SELECT pg_export_snapshot()"));
         client.run("INSERT INTO t VALUES (2)");
-        client.check(
+        client.assert_result(
             &format!("{BEGIN_SQL}; SET TRANSACTION SNAPSHOT '{name}'; SELECT count(*) FROM t; END"),
             rows,
         );
@@ -94,7 +94,7 @@ fn only_commits_of_temporary_tables_do_not_wait() {
         ] {
             client.run(statement);
             for executor in ["datafusion", "row"] {
-                client.check(
+                client.assert_result(
                     &format!("SET redoubt.executor = {executor}; SELECT coalesce(sum(n), 0) FROM t"),
                     sum,
                 );
@@ -107,11 +107,11 @@ fn only_commits_of_temporary_tables_do_not_wait() {
     work();
     drop(paused);
     client.run("VACUUM t");
-    client.check("SELECT pg_relation_size('t')", "0");
+    client.assert_result("SELECT pg_relation_size('t')", "0");
     // Other sessions see only durable changes.
     let mut other = cluster.connect_writer();
     for rows in 1..=20 {
         client.run("WITH too AS (INSERT INTO kept VALUES (1)) INSERT INTO t DEFAULT VALUES");
-        other.check("SELECT count(*) FROM kept", &rows.to_string());
+        other.assert_result("SELECT count(*) FROM kept", &rows.to_string());
     }
 }

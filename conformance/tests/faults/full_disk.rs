@@ -1,6 +1,6 @@
 //! Tests a full disk: writes fail or can be cancelled, reads continue, and freeing space is enough to recover.
 
-use crate::{CREATE_NOISE_SQL, Disk, wait_until};
+use crate::{CREATE_NOISE_SQL, TestFileSystem, wait_until};
 use redoubt_conformance::{PsqlSession, Server, members, read_metrics, unused_port};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ const FILL_DISK_SQL: &str = "INSERT INTO ballast SELECT bytes FROM noise, genera
 const SPILLING_QUERY: &str =
     "SET work_mem = 64; SELECT count(*) FROM (SELECT DISTINCT bytes FROM noise ORDER BY 1) sorted";
 
-fn start(disk: &Disk, notice_s: u32, mode: &[&str]) -> Server {
+fn start(disk: &TestFileSystem, notice_s: u32, mode: &[&str]) -> Server {
     let notice = format!("redoubt.disk_full_notice_s={notice_s}");
     Server::start_with(
         &disk.0,
@@ -18,7 +18,7 @@ fn start(disk: &Disk, notice_s: u32, mode: &[&str]) -> Server {
     )
 }
 
-fn check_writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
+fn check_writes_fail_and_resume(disk: &TestFileSystem, mode: &[&str]) {
     let probed = unused_port();
     let server =
         start(disk, 1, &[mode, &[&format!("-credoubt.metrics_address=127.0.0.1:{probed}")]].concat());
@@ -61,17 +61,17 @@ fn check_writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
 
 #[test]
 fn in_one_process() {
-    Disk::with_size("1G").inspect(|disk| check_writes_fail_and_resume(disk, &[]));
+    TestFileSystem::with_size("1G").inspect(|disk| check_writes_fail_and_resume(disk, &[]));
 }
 
 #[test]
-fn in_separate_processes() {
-    Disk::with_size("3G").inspect(|disk| check_writes_fail_and_resume(disk, &["--processes"]));
+fn writes_fail_and_resume_in_separate_processes() {
+    TestFileSystem::with_size("3G").inspect(|disk| check_writes_fail_and_resume(disk, &["--processes"]));
 }
 
 #[test]
 fn a_blocked_write_can_be_interrupted() {
-    let Some(disk) = Disk::with_size("1G") else { return };
+    let Some(disk) = TestFileSystem::with_size("1G") else { return };
     let server = start(&disk, 100, &[]);
     server.psql(CREATE_NOISE_SQL);
     let (_filling, mut session) = (disk.fill(0), PsqlSession::start(&server));
@@ -93,7 +93,7 @@ fn writes_are_blocked(server: &Server) -> bool {
 
 #[test]
 fn a_commit_in_doubt_is_not_acknowledged_and_the_server_starts_on_a_full_disk() {
-    let Some(disk) = Disk::with_size("1G") else { return };
+    let Some(disk) = TestFileSystem::with_size("1G") else { return };
     let server = start(&disk, 1, &[]);
     server.psql(CREATE_NOISE_SQL);
     // Use a sequence, so that the next start has reserved values to skip.
@@ -119,7 +119,7 @@ fn a_commit_in_doubt_is_not_acknowledged_and_the_server_starts_on_a_full_disk() 
     server.assert_integrity();
 }
 
-fn check_freeing_space_resumes_writes(disk: &Disk, mode: &[&str], freeing: &str) {
+fn check_freeing_space_resumes_writes(disk: &TestFileSystem, mode: &[&str], freeing: &str) {
     let server = start(disk, 1, mode);
     server.psql(CREATE_NOISE_SQL);
     let insert = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 10)";
@@ -137,13 +137,13 @@ fn check_freeing_space_resumes_writes(disk: &Disk, mode: &[&str], freeing: &str)
 
 #[test]
 fn drop_table_frees_space_in_one_process() {
-    Disk::with_size("2G")
+    TestFileSystem::with_size("2G")
         .inspect(|disk| check_freeing_space_resumes_writes(disk, &[], "DROP TABLE ballast;"));
 }
 
 #[test]
 fn truncate_frees_space_in_separate_processes() {
-    Disk::with_size("3G").inspect(|disk| {
+    TestFileSystem::with_size("3G").inspect(|disk| {
         check_freeing_space_resumes_writes(disk, &["--processes"], "BEGIN; TRUNCATE ballast; COMMIT;")
     });
 }

@@ -21,14 +21,14 @@ const NAMESPACE_SETUP_SCRIPT: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4
     shift && exec "$@""#;
 
 /// A private file system for one test, which is also its data directory.
-struct Disk(PathBuf);
+struct TestFileSystem(PathBuf);
 
-impl Disk {
+impl TestFileSystem {
     /// Runs the calling test again as a child process in private namespaces, so that its mounts, network and processes
     /// are cleaned up automatically. Returns the disk in the child process, and `None` in the parent.
-    fn with_size(size: &str) -> Option<Disk> {
+    fn with_size(size: &str) -> Option<TestFileSystem> {
         if let Some(path) = std::env::var_os(DISK_ENV_VAR) {
-            return Some(Disk(path.into()));
+            return Some(TestFileSystem(path.into()));
         }
         let (test, path) =
             (std::thread::current().name().expect("a test").to_owned(), scratch_dir("faults").join("data"));

@@ -11,8 +11,8 @@ mod manual;
 mod rows;
 mod site;
 
-use crate::network::{self, CLIENT_MACHINE, MACHINES, address, command_output};
-use crate::{CREATE_NOISE_SQL, Disk, TIMEOUT};
+use crate::network::{self, CLIENT_MACHINE, MACHINES, command_output, machine_address};
+use crate::{CREATE_NOISE_SQL, TIMEOUT, TestFileSystem};
 use archive::Archive;
 use redoubt_conformance::{SeededRng, ShiftedClock, etcd_path, members, project_path};
 use rows::{AckedRowNumbers, RowWriters};
@@ -35,7 +35,7 @@ enum Fault {
     /// Two of etcd's three members are down.
     EtcdDown,
     EtcdMemberHangs,
-    EtcdFromBackup,
+    EtcdRestoredFromBackup,
     EtcdLost,
     StoreDown,
     StoreFull,
@@ -60,7 +60,7 @@ const FAULTS: [Fault; 17] = {
         Partition,
         EtcdDown,
         EtcdMemberHangs,
-        EtcdFromBackup,
+        EtcdRestoredFromBackup,
         EtcdLost,
         StoreDown,
         StoreFull,
@@ -86,33 +86,34 @@ enum Activity {
 #[derive(Debug)]
 struct Round {
     activity: Activity,
-    faults: [(Fault, usize); 2],
+    faults_with_machines: [(Fault, usize); 2],
 }
 
 impl Round {
     fn random(rng: &mut SeededRng) -> Self {
         let mut left = FAULTS.to_vec();
-        let faults = [(); 2].map(|()| (left.remove(rng.below(left.len())), rng.below(3)));
+        let faults_with_machines = [(); 2].map(|()| (left.remove(rng.below(left.len())), rng.below(3)));
         let activities =
             [Activity::Failover, Activity::Growth, Activity::Restore, Activity::Snapshot, Activity::Upgrade];
-        Self { faults, activity: *rng.pick(&activities) }
+        Self { faults_with_machines, activity: *rng.pick(&activities) }
     }
 
     /// Whether this round loses both the writer's machine and a disk on another machine. Keeping six copies is designed
     /// to survive this case.
     fn is_machine_and_disk_loss(&self) -> bool {
-        self.activity == Activity::Failover && self.faults == [(Fault::MachineLost, 0), (Fault::NodeLost, 1)]
+        self.activity == Activity::Failover
+            && self.faults_with_machines == [(Fault::MachineLost, 0), (Fault::NodeLost, 1)]
     }
 
     fn has_fault(&self, accident: Fault) -> bool {
-        self.faults.iter().any(|(drawn, _)| *drawn == accident)
+        self.faults_with_machines.iter().any(|(drawn, _)| *drawn == accident)
     }
 }
 
 struct FaultTest {
-    site: ThreeMachineCluster,
+    cluster: ThreeMachineCluster,
     archive: Archive,
-    rows: Arc<RowWriters>,
+    row_writers: Arc<RowWriters>,
     /// The acknowledged rows that are known to be in the archive.
     archived_rows: AckedRowNumbers,
     lost_nodes: Vec<u64>,
@@ -132,7 +133,7 @@ fn retry_until_ok<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>)
 }
 
 fn run_sql(text: &str) -> String {
-    retry_until_ok(text, || rows::query_once(address(1, 5432), text))
+    retry_until_ok(text, || rows::query_once(machine_address(1, 5432), text))
 }
 
 impl FaultTest {
@@ -143,46 +144,46 @@ impl FaultTest {
             MACHINES.iter().position(|at| directory.ends_with(&instance_dir(*at))).expect(&directory);
         eprintln!("seed {seed}: {round:?}, with the writer in {directory}");
         if dice.chance(20) {
-            self.site.back_up_etcd();
+            self.cluster.back_up_etcd();
         }
         if round.has_fault(Fault::ObjectDamaged) {
             self.choose_object_to_damage();
         }
-        let (before, snapshot) = (self.rows.acked_numbers(), format!("round-{seed}"));
-        let activity = self.begin_activity(round.activity, self.site.random_member(&mut dice), &snapshot);
+        let (before, snapshot) = (self.row_writers.acked_numbers(), format!("round-{seed}"));
+        let activity = self.begin_activity(round.activity, self.cluster.random_member(&mut dice), &snapshot);
         // These delays only vary the timing of the faults. No check depends on them.
-        for (accident, from_writer) in round.faults {
+        for (accident, from_writer) in round.faults_with_machines {
             thread::park_timeout(Duration::from_millis(1 << dice.below(11)));
             self.inject(accident, MACHINES[(writer + from_writer) % 3], &mut dice);
         }
         thread::park_timeout(Duration::from_millis(100 << dice.below(8)));
-        self.repair(&round);
+        self.undo_faults_and_repair(&round);
         // A fault may interrupt the activity. If it reports success, its result must be valid.
         let outcome = activity.join().expect("no panic");
         if round.activity == Activity::Restore && outcome.is_ok() {
-            self.site.check_restored("meanwhile", self.archived_rows);
+            self.cluster.check_restored("meanwhile", self.archived_rows);
         }
         self.check_cluster(*dice.pick(&MACHINES));
         if round.activity == Activity::Snapshot && outcome.is_ok() {
-            let restore = format!("{} --snapshot {snapshot}", self.restore_to("snapshot"));
-            command_output(&mut self.site.redoubt_command(CLIENT_MACHINE, &restore)).expect("a restore");
-            self.site.check_restored("snapshot", before);
+            let restore = format!("{} --snapshot {snapshot}", self.restore_command("snapshot"));
+            command_output(&mut self.cluster.redoubt_command(CLIENT_MACHINE, &restore)).expect("a restore");
+            self.cluster.check_restored("snapshot", before);
         } else if round.activity == Activity::Snapshot {
             self.drop_interrupted_snapshot(&snapshot);
         }
         if round.activity == Activity::Upgrade {
-            let (at, directory) = self.site.random_member(&mut dice);
+            let (at, directory) = self.cluster.random_member(&mut dice);
             if !outcome.as_ref().is_ok_and(|said| said.contains("all members run")) {
-                self.site
+                self.cluster
                     .run_until_success(at, &manual::documented_command("ctl upgrade", &[("-D", &directory)]));
             }
             self.check_cluster(at);
-            self.site.check_upgraded();
+            self.cluster.check_upgraded();
         }
         self.check_archive(&round);
         let (rows, groups) = (
             self.archived_rows,
-            members::protection_groups(&retry_until_ok("status", || self.site.status(1))).len(),
+            members::protection_groups(&retry_until_ok("status", || self.cluster.status(1))).len(),
         );
         let outcome = outcome.as_ref().map(|said| said.lines().last().unwrap_or_default());
         eprintln!("  {:.0?}; {rows:?} rows, {groups} groups; meanwhile {outcome:?}", begun.elapsed());
@@ -195,7 +196,7 @@ impl FaultTest {
             let ends: Vec<_> = name.split(['/', '-']).collect();
             (ends.get(1) != ends.get(2)).then(|| name.clone()).ok_or(name.clone())
         });
-        let listed = self.site.run_until_success(1, &format!("ctl backup list -D {}", instance_dir(1)));
+        let listed = self.cluster.run_until_success(1, &format!("ctl backup list -D {}", instance_dir(1)));
         let folder = listed.split(['/', '?', '\n']).find(|part| part.starts_with("volume-")).expect(&listed);
         self.archive.choose_object_to_damage(format!("{folder}/{name}"));
     }
@@ -204,7 +205,7 @@ impl FaultTest {
         if round.has_fault(Fault::ObjectDamaged) {
             self.run_restore_test(true);
         }
-        let mut restore = self.site.redoubt_command(CLIENT_MACHINE, &self.restore_to("restored"));
+        let mut restore = self.cluster.redoubt_command(CLIENT_MACHINE, &self.restore_command("restored"));
         if round.has_fault(Fault::ClockJumps) {
             retry_until_ok("the writer's clock is right", || {
                 let now_s = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
@@ -218,7 +219,7 @@ impl FaultTest {
             self.flush_archive();
         }
         command_output(&mut restore).expect("a restore");
-        self.site.check_restored("restored", self.archived_rows);
+        self.cluster.check_restored("restored", self.archived_rows);
         self.archive.undo_damage();
     }
 
@@ -228,7 +229,7 @@ impl FaultTest {
     fn run_restore_test(&self, has_damage: bool) {
         let words = manual::documented_command("ctl backup drill", &[("-D", &instance_dir(2))]);
         retry_until_ok(&words, || {
-            command_output(&mut self.site.redoubt_command(2, &words)).inspect_err(|said| {
+            command_output(&mut self.cluster.redoubt_command(2, &words)).inspect_err(|said| {
                 let is_injected = has_damage && said.contains("is damaged");
                 assert!(is_injected || !said.contains("failed verification"), "{said}");
             })
@@ -238,7 +239,7 @@ impl FaultTest {
     fn drop_interrupted_snapshot(&self, snapshot: &str) {
         let words = manual::documented_command("ctl snapshot drop NAME", &[("-D", &instance_dir(1))])
             .replace("NAME", snapshot);
-        retry_until_ok(&words, || match command_output(&mut self.site.redoubt_command(1, &words)) {
+        retry_until_ok(&words, || match command_output(&mut self.cluster.redoubt_command(1, &words)) {
             Err(error) if !error.contains("does not exist") => Err(error),
             _ => Ok(()),
         });
@@ -251,33 +252,33 @@ impl FaultTest {
         snapshot: &str,
     ) -> JoinHandle<Result<String, String>> {
         let ctl = |name| {
-            self.site.redoubt_command(machine, &manual::documented_command(name, &[("-D", &directory)]))
+            self.cluster.redoubt_command(machine, &manual::documented_command(name, &[("-D", &directory)]))
         };
         let mut command = match activity {
             Activity::Failover => ctl("ctl failover"),
             Activity::Upgrade => {
-                self.site.install_binary();
+                self.cluster.install_binary();
                 ctl("ctl upgrade")
             }
             Activity::Snapshot => {
                 let words = manual::documented_command("ctl snapshot create may", &[("-D", &directory)]);
-                self.site.redoubt_command(machine, &words.replace("may", snapshot))
+                self.cluster.redoubt_command(machine, &words.replace("may", snapshot))
             }
             Activity::Restore => {
-                self.site.run_shell("rm -rf meanwhile");
-                self.site.redoubt_command(CLIENT_MACHINE, &self.restore_to("meanwhile"))
+                self.cluster.run_shell("rm -rf meanwhile");
+                self.cluster.redoubt_command(CLIENT_MACHINE, &self.restore_command("meanwhile"))
             }
             Activity::Growth => {
                 // Insert one row per page, which adds one protection group.
                 let grow = "INSERT INTO sparse SELECT substr(bytes, 1, 900) FROM (TABLE noise LIMIT 512) n, generate_series(1, 4)";
-                return thread::spawn(move || rows::query_once(address(machine, 5432), grow));
+                return thread::spawn(move || rows::query_once(machine_address(machine, 5432), grow));
             }
         };
         thread::spawn(move || command_output(&mut command))
     }
 
     fn inject(&mut self, accident: Fault, machine: usize, rng: &mut SeededRng) {
-        let site = &mut self.site;
+        let site = &mut self.cluster;
         match accident {
             Fault::DiskEmptied | Fault::NodeLost => {
                 // Pick a node on that machine, unless the machine has just been lost.
@@ -298,7 +299,7 @@ impl FaultTest {
             Fault::Partition => network::set_partitioned(machine, true),
             Fault::EtcdDown => site.kill_etcd(&[machine, machine % 3 + 1]),
             Fault::EtcdMemberHangs => site.signal_etcd("STOP", &[machine]),
-            Fault::EtcdFromBackup => site.reset_etcd(true),
+            Fault::EtcdRestoredFromBackup => site.reset_etcd(true),
             Fault::EtcdLost => site.reset_etcd(false),
             Fault::ClockJumps => {
                 site.clocks[machine - 1].shift(rng.pick(&[-86_400, 86_400]) * i64::from(rng.between(1, 30)))
@@ -313,11 +314,11 @@ impl FaultTest {
     }
 
     /// Undoes every injected fault that can be undone, and then follows the manual's repair procedure.
-    fn repair(&mut self, round: &Round) {
+    fn undo_faults_and_repair(&mut self, round: &Round) {
         MACHINES.into_iter().for_each(|machine| network::set_partitioned(machine, false));
         self.archive.clear_faults();
-        self.site.clocks.iter().for_each(|clock| clock.shift(0));
-        let site = &mut self.site;
+        self.cluster.clocks.iter().for_each(|clock| clock.shift(0));
+        let site = &mut self.cluster;
         let survivor =
             MACHINES.into_iter().find(|at| site.home.join(instance_dir(*at)).exists()).expect("one");
         let directory = instance_dir(survivor);
@@ -342,62 +343,62 @@ impl FaultTest {
     }
 
     fn check_cluster(&self, asked: usize) {
-        self.rows.wait_for_commits_everywhere();
-        self.site.wait_until_healthy(asked);
-        let (id, at) = self.site.machine_by_node.last_key_value().expect("a node");
+        self.row_writers.wait_for_commits_everywhere();
+        self.cluster.wait_until_healthy(asked);
+        let (id, at) = self.cluster.machine_by_node.last_key_value().expect("a node");
         let members =
-            MACHINES.map(|at| (at, instance_dir(at))).into_iter().chain([(*at, self.site.node_dir(*id))]);
+            MACHINES.map(|at| (at, instance_dir(at))).into_iter().chain([(*at, self.cluster.node_dir(*id))]);
         for (at, directory) in members {
             retry_until_ok("every member's status shows the whole cluster", || {
-                let status = self.site.status_from(at, &directory)?;
+                let status = self.cluster.status_from(at, &directory)?;
                 let is_whole =
                     members::writer_status(&status).is_object() && status["instances"][2].is_object();
                 is_whole.then_some(()).ok_or(format!("{directory}: {status}"))
             });
         }
-        self.check_instances(self.rows.acked_numbers());
-        self.check_integrity(*at, &self.site.node_dir(*id));
+        self.check_acked_rows_on_instances(self.row_writers.acked_numbers());
+        self.check_integrity(*at, &self.cluster.node_dir(*id));
     }
 
     /// Runs `ctl check`, and repeats it if a failover interrupts it. Corruption fails the test immediately.
     fn check_integrity(&self, machine: usize, directory: &str) {
         retry_until_ok("ctl check", || {
             let words = format!("ctl check -D {directory}");
-            let said = self.site.redoubt_command(machine, &words).output().expect("the binary starts");
+            let said = self.cluster.redoubt_command(machine, &words).output().expect("the binary starts");
             assert!(!String::from_utf8_lossy(&said.stdout).contains("DAMAGED"), "{said:?}");
             said.status.success().then_some(()).ok_or(format!("{said:?}"))
         });
     }
 
-    fn check_instances(&self, acknowledged: AckedRowNumbers) {
-        MACHINES
-            .into_iter()
-            .for_each(|at| rows::check_acked_rows(address(at, 5434), acknowledged, &instance_dir(at)));
+    fn check_acked_rows_on_instances(&self, acknowledged: AckedRowNumbers) {
+        MACHINES.into_iter().for_each(|at| {
+            rows::check_acked_rows(machine_address(at, 5434), acknowledged, &instance_dir(at))
+        });
     }
 
     fn flush_archive(&mut self) {
-        self.archived_rows = self.rows.acked_numbers();
+        self.archived_rows = self.row_writers.acked_numbers();
         run_sql("SELECT pg_switch_wal()");
     }
 
-    fn restore_to(&self, directory: &str) -> String {
+    fn restore_command(&self, directory: &str) -> String {
         manual::documented_command("restore", &[("--from", &self.archive.location), ("-D", directory)])
     }
 
     fn lose_all_machines(&mut self) {
         self.flush_archive();
         self.run_restore_test(false);
-        self.site.run_until_success(
+        self.cluster.run_until_success(
             2,
             &manual::documented_command("ctl backup verify", &[("-D", &instance_dir(2))]),
         );
-        MACHINES.into_iter().for_each(|machine| drop(self.site.replace_machine(machine)));
-        self.site.make_cluster();
-        command_output(&mut self.site.redoubt_command(1, &self.restore_to(&instance_dir(1))))
+        MACHINES.into_iter().for_each(|machine| drop(self.cluster.replace_machine(machine)));
+        self.cluster.start_etcd_and_nodes();
+        command_output(&mut self.cluster.redoubt_command(1, &self.restore_command(&instance_dir(1))))
             .expect("a restore");
-        self.site.start_all();
-        self.site.wait_until_healthy(3);
-        self.check_instances(self.archived_rows);
+        self.cluster.start_all();
+        self.cluster.wait_until_healthy(3);
+        self.check_acked_rows_on_instances(self.archived_rows);
         self.check_integrity(3, &instance_dir(3));
     }
 }
@@ -408,7 +409,7 @@ fn three_machines_survive_pairs_of_faults() {
     etcd_path();
     ShiftedClock::unshifted();
     let _reported_later = Command::new(project_path("tools/fetch-seaweedfs")).output();
-    let Some(disk) = Disk::with_size("4G") else { return };
+    let Some(disk) = TestFileSystem::with_size("4G") else { return };
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES").unwrap_or(0));
     // Mount a private tmpfs, so that the namespaces' names disappear with the test's mounts.
@@ -416,29 +417,30 @@ fn three_machines_survive_pairs_of_faults() {
     command_output(Command::new("mount").args(["-t", "tmpfs", "none", "/run/netns"])).expect("mounted");
     network::create_namespaces().expect("a network");
     let (home, archive) = (disk.0.parent().expect("a scratch directory").to_owned(), Archive::start(disk));
-    let site = ThreeMachineCluster::start(&home, &archive.location);
-    site.wait_until_healthy(1);
-    site.back_up_etcd();
+    let cluster = ThreeMachineCluster::start(&home, &archive.location);
+    cluster.wait_until_healthy(1);
+    cluster.back_up_etcd();
     run_sql(&format!(
         "{}; {CREATE_NOISE_SQL}; CREATE TABLE sparse (LIKE noise) WITH (fillfactor = 10)",
         rows::CREATE_TABLE_SQL
     ));
-    let rows = Arc::new(RowWriters::default());
+    let row_writers = Arc::new(RowWriters::default());
     let clients = MACHINES.map(|machine| {
-        let rows = rows.clone();
+        let rows = row_writers.clone();
         thread::spawn(move || rows.insert_through_machine(machine))
     });
-    rows.wait_for_commits_everywhere();
-    let mut campaign = FaultTest { site, archive, rows, archived_rows: [0; 3], lost_nodes: Vec::new() };
+    row_writers.wait_for_commits_everywhere();
+    let mut campaign =
+        FaultTest { cluster, archive, row_writers, archived_rows: [0; 3], lost_nodes: Vec::new() };
     campaign.flush_archive();
     let default =
         || (0..u64::MAX).find(|seed| Round::random(&mut SeededRng::new(*seed)).is_machine_and_disk_loss());
     let first = number("FAULT_SEED").or_else(default).expect("a seed");
     (first..).take_while(|seed| *seed == first || Instant::now() < end).for_each(|seed| campaign.run(seed));
-    campaign.rows.is_stopped.store(true, SeqCst);
+    campaign.row_writers.is_stopped.store(true, SeqCst);
     clients.into_iter().for_each(|client| client.join().expect("no panic"));
     campaign.lose_all_machines();
     campaign
-        .site
+        .cluster
         .run_shell("if grep -A3 panicked ./*.log >&2; then exit 1; fi; rm -f ./*.image redoubt next");
 }

@@ -1,7 +1,7 @@
 //! Injects every kind of fault once under load, or at random for `FAULT_MINUTES` (`make faults`). No acknowledged write
 //! may be lost, and the cluster must recover fully on its own.
 
-use crate::{CREATE_NOISE_SQL, Disk, TIMEOUT, wait_until};
+use crate::{CREATE_NOISE_SQL, TIMEOUT, TestFileSystem, wait_until};
 use redoubt_conformance::acked_writes::{
     AckedWrite, CREATE_ACKED_TABLE_SQL, WriteClients, assert_acked_writes_exist,
 };
@@ -39,7 +39,7 @@ const FAULTS: [(&str, InjectFault); 11] = [
 ];
 
 struct Cluster {
-    disk: Disk,
+    disk: TestFileSystem,
     server: Server,
     /// The members that the test has restarted.
     members: BTreeMap<String, MemberProcess>,
@@ -229,13 +229,13 @@ fn node_name(id: u64) -> String {
 
 #[test]
 fn acknowledged_rows_survive() {
-    let Some(disk) = Disk::with_size("5G") else { return };
+    let Some(disk) = TestFileSystem::with_size("5G") else { return };
     run_faults(disk, false);
 }
 
 #[test]
 fn acknowledged_rows_survive_with_delay_and_loss() {
-    let Some(disk) = Disk::with_size("5G") else { return };
+    let Some(disk) = TestFileSystem::with_size("5G") else { return };
     let run = |network: &Network| {
         network.loss_percent.store(1, std::sync::atomic::Ordering::Relaxed);
         run_faults(disk, true);
@@ -244,7 +244,7 @@ fn acknowledged_rows_survive_with_delay_and_loss() {
     assert!(Network::run_in_namespace(run).expect("a network").iter().all(|bytes| *bytes > 1 << 20));
 }
 
-fn run_faults(disk: Disk, is_across_zones: bool) {
+fn run_faults(disk: TestFileSystem, is_across_zones: bool) {
     let number = |name| std::env::var(name).map_or(0, |text| text.parse::<u64>().expect("a number"));
     let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES"));
     let arguments =

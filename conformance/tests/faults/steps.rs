@@ -4,7 +4,7 @@
 
 mod fixture;
 
-use crate::Disk;
+use crate::TestFileSystem;
 use Fault::{FullDisk, FullDiskThenKill, Kill};
 use fixture::{Fixture, SharedSetup};
 use redoubt_conformance::{PsqlSession, Server, unused_port};
@@ -24,7 +24,7 @@ struct Operation {
     command: &'static str,
     /// The names of the operation's steps, in order. They are given as up to two space-separated lists, which are
     /// concatenated.
-    steps: [&'static str; 2],
+    step_lists: [&'static str; 2],
     faults: [Fault; 2],
     /// An amount of free space, in addition to the disk's reserve, that is too small for the operation, so that the
     /// operation must be rejected.
@@ -43,7 +43,7 @@ const MOVE_STEPS: &str = "directory-filled directory-finished directory-partly-m
 const RESTORE_OPERATION: Operation = Operation {
     name: "restore",
     command: "restore --from SOURCE -D TARGET LAYOUT",
-    steps: ["directory-marked pages-read volume-made volume-filled", MOVE_STEPS],
+    step_lists: ["directory-marked pages-read volume-made volume-filled", MOVE_STEPS],
     faults: [Kill, FullDisk],
     insufficient_space_mb: 4,
     runs_in_server: false,
@@ -54,7 +54,7 @@ const RESTORE_OPERATION: Operation = Operation {
 const BACKTRACK_OPERATION: Operation = Operation {
     name: "backtrack",
     command: "backtrack --name p -D TARGET",
-    steps: [
+    step_lists: [
         "cluster-stopped volume-opened",
         "pages-read backtrack-marked backtrack-partly-written backtrack-written",
     ],
@@ -67,7 +67,7 @@ const OPERATIONS: [Operation; 9] = [
     Operation {
         name: "creation",
         command: "start -D TARGET LAYOUT SERVING",
-        steps: ["directory-marked directory-configured volume-made directory-filled", ""],
+        step_lists: ["directory-marked directory-configured volume-made directory-filled", ""],
         runs_in_server: true,
         recover: start_again,
         ..RESTORE_OPERATION
@@ -76,19 +76,19 @@ const OPERATIONS: [Operation; 9] = [
     Operation {
         name: "clone",
         command: "ctl clone TARGET -D SOURCE LAYOUT",
-        steps: ["directory-marked origin-made volume-made volume-filled", MOVE_STEPS],
+        step_lists: ["directory-marked origin-made volume-made volume-filled", MOVE_STEPS],
         ..RESTORE_OPERATION
     },
     Operation {
         name: "standby",
         command: "restore --standby --from SOURCE -D TARGET LAYOUT",
-        steps: ["directory-marked origin-made", MOVE_STEPS],
+        step_lists: ["directory-marked origin-made", MOVE_STEPS],
         ..RESTORE_OPERATION
     },
     Operation {
         name: "salvage",
         command: "salvage --from SOURCE -D TARGET LAYOUT",
-        steps: ["directory-marked volume-made volume-filled", MOVE_STEPS],
+        step_lists: ["directory-marked volume-made volume-filled", MOVE_STEPS],
         ..RESTORE_OPERATION
     },
     BACKTRACK_OPERATION,
@@ -101,7 +101,7 @@ const OPERATIONS: [Operation; 9] = [
     Operation {
         name: "upgrade",
         command: "upgrade-postgres --to 18 -D TARGET",
-        steps: ["cluster-stopped volume-opened", "upgrade-prepared upgrade-committed"],
+        step_lists: ["cluster-stopped volume-opened", "upgrade-prepared upgrade-committed"],
         // The operation needs less space than the nodes may free in the meantime.
         insufficient_space_mb: -64,
         recover: finish_upgrade,
@@ -110,7 +110,7 @@ const OPERATIONS: [Operation; 9] = [
     Operation {
         name: "promotion",
         command: "ctl promote -D TARGET",
-        steps: [
+        step_lists: [
             "promotion-sessions-ended promotion-origin-saved volume-made volume-filled",
             "promotion-volume-made promotion-done",
         ],
@@ -186,8 +186,8 @@ fn finish_promotion(stage: &mut Fixture, work: &Operation) {
 }
 
 impl Operation {
-    fn steps(&self) -> Vec<&'static str> {
-        self.steps.iter().flat_map(|steps| steps.split_whitespace()).collect()
+    fn step_names(&self) -> Vec<&'static str> {
+        self.step_lists.iter().flat_map(|steps| steps.split_whitespace()).collect()
     }
 
     /// Checks that an operation without enough disk space is rejected and ends no session. Also checks that, with
@@ -201,7 +201,7 @@ impl Operation {
         assert!(said.contains("not enough space"), "{said}");
         assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
         drop((filling, session));
-        assert_eq!(stage.run_without_faults(self.command), self.steps());
+        assert_eq!(stage.run_without_faults(self.command), self.step_names());
         (self.recover)(&mut stage, self);
     }
 
@@ -231,7 +231,7 @@ impl Operation {
 
 /// Runs the cases whose names `is_selected` accepts.
 fn run_selected_cases(layout: &'static str, is_selected: impl Fn(&str) -> bool) {
-    let Some(disk) = Disk::with_size("2G") else { return };
+    let Some(disk) = TestFileSystem::with_size("2G") else { return };
     let (setup, chosen) = (SharedSetup::new(disk, layout), std::env::var("CASE").unwrap_or_default());
     let begins = |name: String| {
         let is_due = is_selected(&name) && name.contains(&chosen);
@@ -241,7 +241,9 @@ fn run_selected_cases(layout: &'static str, is_selected: impl Fn(&str) -> bool) 
         if begins(format!("{} without room", work.name)) {
             work.check_space_requirement(&setup);
         }
-        for (step, accident) in work.steps().into_iter().flat_map(|step| work.faults.map(|one| (step, one))) {
+        for (step, accident) in
+            work.step_names().into_iter().flat_map(|step| work.faults.map(|one| (step, one)))
+        {
             if begins(format!("{} at {step}: {accident:?}", work.name)) {
                 work.check_fault_at_step(&setup, step, accident);
             }
@@ -250,7 +252,7 @@ fn run_selected_cases(layout: &'static str, is_selected: impl Fn(&str) -> bool) 
 }
 
 #[test]
-fn a_few() {
+fn a_few_selected_cases_pass() {
     let cases =
         ["restore at directory-partly-moved: Kill", "backtrack at backtrack-partly-written: FullDisk"];
     run_selected_cases("--copies=1", |name| cases.contains(&name));
@@ -258,7 +260,7 @@ fn a_few() {
 
 #[test]
 fn the_free_space_estimate_can_be_overridden() {
-    let Some(disk) = Disk::with_size("5G") else { return };
+    let Some(disk) = TestFileSystem::with_size("5G") else { return };
     let (_filling, port, arguments) = (disk.fill(270 << 20), unused_port(), ["--copies=1"]);
     let said = Server::start_expecting_failure(&disk.0, port, &arguments).stderr;
     assert!(said.contains("REDOUBT_ROOM_CHECK=off"), "{said}");

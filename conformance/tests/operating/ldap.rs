@@ -133,16 +133,21 @@ fn a_directory_checks_passwords() {
         (&format!("{SEARCH_BIND_OPTIONS} ldapbindpasswd=wrong"), "ann", "sesame", AUTH_FAILED_MESSAGE),
         (&format!("{SEARCH_BIND_OPTIONS} ldapsearchattribute=sn"), "ann", "sesame", AUTH_FAILED_MESSAGE),
         (
-            &filter_options(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"),
+            &search_filter_options(r"(&(seeAlso=cn=db users,o=shop)(cn=*)(|(cn=x)(sn=\6ff*$username)))"),
             "ann",
             "sesame",
             ANN_IDENTITY,
         ),
-        (&filter_options("(&(uid=$username)(!(ou:dn:=guests)))"), "twin", "sesame", "ldap:uid=twin,ou=staff"),
+        (
+            &search_filter_options("(&(uid=$username)(!(ou:dn:=guests)))"),
+            "twin",
+            "sesame",
+            "ldap:uid=twin,ou=staff",
+        ),
         (&url("o=shop?cn?sub"), "ann", "sesame", ANN_IDENTITY),
         (&url("o=shop?cn?SUB??x-optional"), "ann", "sesame", ANN_IDENTITY),
         (&url("ou=staff,o=shop?cn?children"), "ann", "sesame", ANN_IDENTITY),
-        (&filter_options(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", ANN_IDENTITY),
+        (&search_filter_options(r"(&(uid=$username)(!(cn=\(\*\))))"), "ann", "sesame", ANN_IDENTITY),
         (&url("o=shop?cn?one"), "ann", "sesame", AUTH_FAILED_MESSAGE),
         (&url("ou=staff,o=shop??one?(sn=of%20$username)"), "ann", "sesame", ANN_IDENTITY),
     ] {
@@ -159,7 +164,7 @@ fn a_directory_checks_passwords() {
 }
 
 /// Returns the options for a search and bind with the given search filter.
-fn filter_options(text: &str) -> String {
+fn search_filter_options(text: &str) -> String {
     format!("{SEARCH_BIND_OPTIONS} ldapsearchfilter=\"{text}\"")
 }
 
@@ -200,7 +205,7 @@ fn check_console_login(servers: &Servers) {
     let ticket = log_in("sesame").unwrap();
     let about = || servers.console_request(ticket.as_str().unwrap(), json!({ "ask": "about" }));
     about().unwrap();
-    servers.set_options(&filter_options("(&(uid=$username)(sn=admin))"));
+    servers.set_options(&search_filter_options("(&(uid=$username)(sn=admin))"));
     assert_contains(&about().unwrap_err(), "have changed since the login");
 }
 
@@ -213,7 +218,7 @@ fn check_invalid_options(servers: &Servers) {
         ("ldapprefix=a ldaptls=yes", "invalid ldaptls"),
         (&url_options(servers, "o=shop????!x-critical"), "could not parse LDAP URL"),
         ("ldapprefx=a", "unrecognized"),
-        (&filter_options("(&(uid=$username)"), "invalid LDAP search filter"),
+        (&search_filter_options("(&(uid=$username)"), "invalid LDAP search filter"),
     ] {
         servers.set_options(options);
         assert_contains(&servers.redoubt.psql("SELECT error FROM pg_hba_file_rules"), error);

@@ -5,7 +5,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedN
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-type Authority = CertifiedIssuer<'static, KeyPair>;
+type CertificateAuthority = CertifiedIssuer<'static, KeyPair>;
 
 fn log_in(server: &Server, more: &str) -> String {
     let place = format!("host=127.0.0.1 port={} dbname=postgres {more}", server.port);
@@ -21,13 +21,18 @@ pub(super) fn certificate_params(common_name: &str) -> CertificateParams {
     parameters
 }
 
-pub(super) fn create_authority() -> Authority {
+pub(super) fn create_authority() -> CertificateAuthority {
     let mut parameters = certificate_params("authority");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
 }
 
-pub(super) fn issue_certificate(server: &Server, file: &str, parameters: CertificateParams, by: &Authority) {
+pub(super) fn issue_certificate(
+    server: &Server,
+    file: &str,
+    parameters: CertificateParams,
+    by: &CertificateAuthority,
+) {
     let (key, path) = (KeyPair::generate().unwrap(), server.dir.join(format!("{file}.key")));
     fs::write(path.with_extension("crt"), parameters.signed_by(&key, by).unwrap().pem()).unwrap();
     fs::write(&path, key.serialize_pem()).unwrap();

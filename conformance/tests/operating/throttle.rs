@@ -9,18 +9,18 @@ struct QuorumLossGuard<'a>(&'a Server);
 impl<'a> QuorumLossGuard<'a> {
     fn begin(server: &'a Server) -> Self {
         let stopped = Self(server);
-        stopped.signal("-STOP");
+        stopped.signal_three_nodes("-STOP");
         stopped
     }
 
-    fn signal(&self, name: &str) {
+    fn signal_three_nodes(&self, name: &str) {
         ["node-1", "node-2", "node-3"].iter().for_each(|node| members::send_signal(&self.0.dir, node, name));
     }
 }
 
 impl Drop for QuorumLossGuard<'_> {
     fn drop(&mut self) {
-        self.signal("-CONT");
+        self.signal_three_nodes("-CONT");
     }
 }
 

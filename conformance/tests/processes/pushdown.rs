@@ -48,7 +48,7 @@ const CONDITIONS: &[&str] = &[
 ];
 
 /// Starts a server with empty caches, whose storage holds the data that the SQL statements in `rows` created.
-fn start_cold(dir: &Path, rows: &[&str], memory: &str) -> Server {
+fn start_with_cold_caches(dir: &Path, rows: &[&str], memory: &str) -> Server {
     let settings = [
         "--processes",
         "-cautovacuum=off",
@@ -95,8 +95,10 @@ fn pushdown_gives_the_same_results() {
         "DELETE FROM t WHERE k % 500 = 1",
         "BEGIN; UPDATE t SET i = 1 WHERE k > 1900; ROLLBACK",
     ];
-    let (server, queries) =
-        (start_cold(&scratch_dir("pushdown").join("data"), &rows, "-cshared_buffers=64MB"), queries());
+    let (server, queries) = (
+        start_with_cold_caches(&scratch_dir("pushdown").join("data"), &rows, "-cshared_buffers=64MB"),
+        queries(),
+    );
     let is_pushed = |begin: &str| {
         let explain = "EXPLAIN ANALYZE SELECT k FROM child WHERE i = 1";
         server
@@ -127,7 +129,8 @@ fn nodes_aggregate_all_visible_blocks() {
         CASE g % 100 WHEN 0 THEN 9000000000000000000 WHEN 1 THEN 1000000000000 ELSE 0 END AS b FROM generate_series(1, 200000) g";
     let changes = "UPDATE narrow SET price = 7, k = 5 WHERE price = 51 AND ctid < '(9,0)'; DELETE FROM t WHERE k = 1500";
     let rows = [ROWS_SQL, narrow, "VACUUM ANALYZE t, narrow", changes];
-    let server = start_cold(&scratch_dir("pushdown-totals").join("data"), &rows, "-cshared_buffers=4MB");
+    let server =
+        start_with_cold_caches(&scratch_dir("pushdown-totals").join("data"), &rows, "-cshared_buffers=4MB");
     let totals = "count(*), count(i), count(s), sum(i), avg(i), min(i), max(b), avg(b), sum(late), min(d), max(d), min(ts), max(ts)";
     let folded = [
         format!("SELECT {totals} FROM t"),
@@ -171,7 +174,7 @@ fn a_selective_scan_transfers_a_twentieth_of_the_data() {
         FROM generate_series(1, 60000) g";
     let query = "SELECT sum(price * discount) FROM lineitem WHERE shipped >= date '1994-01-01'
         AND shipped < date '1994-01-01' + interval '1' year AND discount BETWEEN 0.06 - 0.01 AND 0.06 + 0.01 AND quantity < 24";
-    let server = start_cold(
+    let server = start_with_cold_caches(
         &scratch_dir("pushdown-bytes").join("data"),
         &[rows, "CREATE TABLE other AS TABLE lineitem LIMIT 15000"],
         "-cshared_buffers=64MB",

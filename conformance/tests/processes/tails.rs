@@ -29,7 +29,7 @@ fn nodes_with_full_segments(dir: &Path) -> Vec<Vec<u64>> {
     protection_groups(&cluster_status(dir)).iter().map(of_group).collect()
 }
 
-fn load_until(server: &Server, counter: &str, condition: impl Fn(&[u64]) -> bool) {
+fn run_load_until(server: &Server, counter: &str, condition: impl Fn(&[u64]) -> bool) {
     let deadline = Instant::now() + 3 * WAIT_TIMEOUT;
     while !condition(&node_counters(server, counter)) {
         assert!(Instant::now() < deadline, "{counter}: {:#}", cluster_status(&server.dir));
@@ -43,9 +43,9 @@ fn tail_segments_stand_in_for_unavailable_full_segments() {
     let server = start(&dir, &[]);
     assert_eq!(nodes_with_full_segments(&dir), [[1, 3, 5]]);
     server.psql("CREATE TABLE t (v text)");
-    load_until(&server, "chunks_recycled", |nodes| nodes.iter().all(|chunks| *chunks > 0));
+    run_load_until(&server, "chunks_recycled", |nodes| nodes.iter().all(|chunks| *chunks > 0));
     ["node-1", "node-3"].iter().for_each(|node| kill_9(&dir, node));
-    load_until(&server, "peer_images", |nodes| nodes.iter().filter(|pages| **pages > 0).count() >= 3);
+    run_load_until(&server, "peer_images", |nodes| nodes.iter().filter(|pages| **pages > 0).count() >= 3);
     let digest = "SELECT count(*), sum(hashtext(v)) FROM t";
     let expected = server.psql(digest);
     // Everything written since then now exists only in the tail segments.

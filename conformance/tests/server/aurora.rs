@@ -13,7 +13,7 @@ fn start(version: u32, settings: &[&str]) -> Server {
 
 /// Runs statements in one session. Each comes with its expected output, or with the SQLSTATE of its expected error.
 #[track_caller]
-fn check(server: &Server, user: &str, cases: &[(&str, &str)]) {
+fn check_statements(server: &Server, user: &str, cases: &[(&str, &str)]) {
     let mut psql = server.psql_command();
     psql.args(["-Atq", "-U", user]);
     for (sql, _) in cases {
@@ -83,13 +83,13 @@ fn monitoring_functions_return_values_or_null_and_user_functions_take_precedence
         server.psql("SELECT pg_create_logical_replication_slot('changes', 'pgoutput')");
         server.psql("CREATE USER agent; CREATE EXTENSION aurora_stat_utils");
         server.psql("BEGIN; SELECT pg_advisory_xact_lock(1); PREPARE TRANSACTION 'holder'");
-        check(&server, "agent", MONITORING_CASES);
+        check_statements(&server, "agent", MONITORING_CASES);
         let files = scratch_dir("extension");
         for (name, text) in USER_EXTENSION_CASES {
             std::fs::write(files.join(name), text).expect("written");
         }
         server.psql(&format!("ALTER ROLE postgres SET redoubt.extension_path = '{}'", files.display()));
-        check(&server, "postgres", USER_FUNCTION_CASES);
+        check_statements(&server, "postgres", USER_FUNCTION_CASES);
     }
 }
 
@@ -120,11 +120,11 @@ const HIDDEN_COLUMN_CASES: &[(&str, &str)] = &[
 
 #[test]
 fn the_replica_status_keeps_the_row_type_of_release_0_4_0() {
-    check(&start(15, &[]), "postgres", &[RELEASED_COLUMN_CASES, HIDDEN_COLUMN_CASES].concat());
+    check_statements(&start(15, &[]), "postgres", &[RELEASED_COLUMN_CASES, HIDDEN_COLUMN_CASES].concat());
 }
 
 #[test]
-fn a_session_srfs_the_parameters_of_rds_without_effect() {
+fn a_session_sets_rds_parameters_without_effect() {
     let server = start(15, &["-crds.restrict_password_commands=on"]);
     server.psql("CREATE USER app IN ROLE rds_replication");
     let show = "SHOW rds.logical_replication; SHOW rds.restrict_password_commands";
@@ -151,12 +151,20 @@ fn a_session_srfs_the_parameters_of_rds_without_effect() {
             "",
         ),
     ];
-    check(&server, "app", &[&set[..], &unchanged, &[("RESET ALL", ""), (show, "off\non")]].concat());
-    check(&server, "app", &[&[(show, "yes\nno")], &unchanged[..]].concat());
+    check_statements(
+        &server,
+        "app",
+        &[&set[..], &unchanged, &[("RESET ALL", ""), (show, "off\non")]].concat(),
+    );
+    check_statements(&server, "app", &[&[(show, "yes\nno")], &unchanged[..]].concat());
     let mut psql = server.psql_command();
     psql.env("PGOPTIONS", "-crds.restrict_password_commands=off").args(["-Uapp", "-c", unchanged[0].0]);
     assert!(
         String::from_utf8_lossy(&psql.output().expect("it starts").stderr).contains("member of rds_password")
     );
-    check(&server, "postgres", &[("ALTER SYSTEM SET rds.logical_replication = anything", "22023")]);
+    check_statements(
+        &server,
+        "postgres",
+        &[("ALTER SYSTEM SET rds.logical_replication = anything", "22023")],
+    );
 }

@@ -50,7 +50,7 @@ fn every_plan_node_can_be_stopped_under_every_consumer() {
 /// Runs each case once. Successive cases rotate through the kinds of statement that consume a query's rows, and through
 /// the ways of stopping a statement.
 #[test]
-fn every_case_can_be_stopped_under_one_consumer() {
+fn every_case_can_be_stopped_in_one_kind_of_statement() {
     run_cancel_cases(Duration::from_millis(30), |case, (run, runs)| run == case % runs);
 }
 

@@ -3,7 +3,7 @@
 mod status;
 
 use redoubt_conformance::members::{self, MemberProcess};
-use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_ports};
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port_range};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,7 +18,11 @@ impl Shell {
     }
 
     fn start(&self, name: &str, arguments: &str) -> Server {
-        Server::start_with(&self.0.join(name), unused_ports(6), &Vec::from_iter(arguments.split_whitespace()))
+        Server::start_with(
+            &self.0.join(name),
+            unused_port_range(6),
+            &Vec::from_iter(arguments.split_whitespace()),
+        )
     }
 
     /// Runs a command line, and returns its exit code and its combined stdout and stderr.
@@ -200,7 +204,7 @@ fn deleting_lock_files_does_not_allow_a_second_process() {
         [("embedded", "", &[][..]), ("processes", "--processes", &["node --id 1", "writer --exclusive"][..])]
     {
         let server = shell.start(name, &format!("--copies=1 {layout}"));
-        let start = format!("start {layout} -p {} -cunix_socket_directories=", unused_ports(6));
+        let start = format!("start {layout} -p {} -cunix_socket_directories=", unused_port_range(6));
         for words in [&*start].iter().chain(members) {
             let line = format!(
                 "find {name} -name .lock -delete; timeout 60 \"$0\" --detailed-exit-codes {words} -D {name}"

@@ -7,7 +7,7 @@ use std::process::Command;
 
 struct Container {
     home: PathBuf,
-    data: PathBuf,
+    data_dir: PathBuf,
     port: u16,
 }
 
@@ -16,7 +16,7 @@ impl Container {
         let home = scratch_dir("container");
         std::os::unix::fs::symlink(redoubt_binary(), home.join("redoubt")).expect("linked");
         fs::create_dir(home.join("init")).expect("made");
-        Self { data: home.join("data"), home, port: unused_port() }
+        Self { data_dir: home.join("data"), home, port: unused_port() }
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -26,7 +26,7 @@ impl Container {
     fn command(&self, arguments: &str) -> Command {
         let path = format!("{}:{}", self.home.display(), std::env::var("PATH").expect("there is a PATH"));
         let mut command = Command::new(project_path("packaging/container-start"));
-        command.current_dir(&self.home).env("PATH", path).env("PGDATA", &self.data);
+        command.current_dir(&self.home).env("PATH", path).env("PGDATA", &self.data_dir);
         command.env("REDOUBT_INITDB_DIR", "init").args(arguments.split(' '));
         command
     }
@@ -38,7 +38,7 @@ impl Container {
     }
 
     fn start(&self, arguments: &str, variables: &[(&str, &str)]) -> Server {
-        Server::start_from_command(self.server_command(arguments, variables), &self.data, self.port)
+        Server::start_from_command(self.server_command(arguments, variables), &self.data_dir, self.port)
     }
 }
 
@@ -50,7 +50,9 @@ fn the_directory_is_created_with_the_given_arguments() {
     assert_eq!(server.psql("SELECT rolname FROM pg_authid WHERE rolpassword IS NOT NULL"), "postgres");
     assert_eq!(server.psql("SHOW archive_mode"), "on");
     assert!(
-        !redoubt_conformance::members::cluster_status(&container.data).to_string().contains("\"full\":false")
+        !redoubt_conformance::members::cluster_status(&container.data_dir)
+            .to_string()
+            .contains("\"full\":false")
     );
     let backup = container.command("ctl backup create -D data").output().expect("bash runs");
     assert!(backup.status.success(), "{backup:?}");
@@ -69,7 +71,7 @@ fn init_scripts_run_once_and_completely_as_the_given_role_in_its_database() {
     container.write("init/3.sh", "psql -c 'SELECT 1 / 0' | cat\ntrue");
     let failed = container.server_command("start", &variables).output().expect("bash runs");
     assert!(String::from_utf8_lossy(&failed.stderr).contains("division by zero"), "{failed:?}");
-    assert!(!failed.status.success() && !container.data.exists());
+    assert!(!failed.status.success() && !container.data_dir.exists());
 
     container.write("init/3.sh", "docker_process_sql -c \"INSERT INTO t VALUES ('shell')\"");
     container.write(
@@ -85,9 +87,12 @@ fn init_scripts_run_once_and_completely_as_the_given_role_in_its_database() {
             String::from_utf8(psql.env("PGPASSWORD", password).output().expect("psql runs").stdout)
                 .expect("text")
         };
-        assert_eq!(rows("it's $ecret"), format!("{role}\ncompressed\nshell\n{}\n", container.data.display()));
+        assert_eq!(
+            rows("it's $ecret"),
+            format!("{role}\ncompressed\nshell\n{}\n", container.data_dir.display())
+        );
         assert_eq!(rows("another"), "");
-        assert!(!Server::read_log(&container.data).contains("$ecret"));
+        assert!(!Server::read_log(&container.data_dir).contains("$ecret"));
         assert_eq!(server.stop(), Some(0));
     }
 }

@@ -25,7 +25,7 @@ fn start_without_io_uring(dir: &Path) -> Server {
 }
 
 /// Returns the log lines that report the device in use, one for each start.
-fn device_lines(dir: &Path) -> Vec<String> {
+fn device_log_lines(dir: &Path) -> Vec<String> {
     Server::read_log(dir).lines().filter(|line| line.contains("device=")).map(str::to_owned).collect()
 }
 
@@ -70,7 +70,7 @@ fn results_are_the_same_when_io_uring_is_blocked() {
     let culprits = ["under a seccomp profile", "kernel.io_uring_disabled"];
     assert!(culprits.iter().any(|culprit| status.contains(culprit)), "{status}");
     server.kill();
-    let lines = device_lines(&dir);
+    let lines = device_log_lines(&dir);
     assert_eq!(lines.len(), 2, "one line a start: {lines:?}");
     assert!(lines.iter().all(|line| line.contains(FALLBACK_MESSAGE)), "{lines:?}");
 
@@ -79,7 +79,7 @@ fn results_are_the_same_when_io_uring_is_blocked() {
     assert_eq!(server.psql("SELECT v FROM t WHERE k = 0"), "written without a ring");
     server.psql("DELETE FROM t WHERE k = 0");
     assert_eq!(query_results(&server), expected, "opened by the device of this machine");
-    let lines = device_lines(&dir);
+    let lines = device_log_lines(&dir);
     assert_eq!(lines.len(), 3, "{lines:?}");
     assert!(!lines[2].contains("Operation not permitted"), "nothing is refused now: {lines:?}");
 }
@@ -90,7 +90,7 @@ fn a_device_can_be_selected() {
     let server = Server::start_with(&dir, unused_port(), &["-c", "redoubt.io_method=portable"]);
     assert_eq!(server.psql("SHOW redoubt.io_method"), "portable");
     drop(server);
-    let lines = device_lines(&dir);
+    let lines = device_log_lines(&dir);
     assert!(matches!(&lines[..], [line] if line.ends_with("device=portable")), "{lines:?}");
 }
 

@@ -1,6 +1,6 @@
 //! Tests that the documentation matches the binary: the tutorial runs, and generated pages and counts are up to date.
 
-use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_ports};
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port_range};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -55,7 +55,7 @@ fn the_generated_pages_are_current() {
 /// in other situations.
 #[test]
 fn every_metric_is_listed() {
-    let (port, page) = (unused_ports(2), read("docs/metrics.md"));
+    let (port, page) = (unused_port_range(2), read("docs/metrics.md"));
     let address = format!("127.0.0.1:{}", port + 1);
     let arguments = ["--copies=1", "--init-archive", &format!("-credoubt.metrics_address={address}")];
     let _server = Server::start_with(&scratch_dir("listed").join("data"), port, &arguments);
@@ -124,7 +124,7 @@ fn each_failing_file_and_spec_has_a_reason() {
 }
 
 fn with_unused_ports(script: &str) -> String {
-    let first = unused_ports(TUTORIAL_PORT_COUNT);
+    let first = unused_port_range(TUTORIAL_PORT_COUNT);
     let moved = |piece: &str| {
         let digits = piece.trim_end_matches(|c: char| !c.is_ascii_digit());
         match digits.parse().ok().and_then(|port: u16| port.checked_sub(TUTORIAL_PORT)) {

@@ -34,7 +34,7 @@ impl DataDir {
     }
 
     /// Runs a command to completion and checks its result. The keys are supplied through `REDOUBT_KEY_COMMAND`.
-    fn check(&self, words: &str, expect: Result<&str, &str>) {
+    fn check_command(&self, words: &str, expect: Result<&str, &str>) {
         let mut command = Command::new(redoubt_binary());
         command.envs(
             self.key_file.iter().map(|file| ("REDOUBT_KEY_COMMAND", format!("cat '{}'", file.display()))),
@@ -108,15 +108,15 @@ fn keys_are_checked_and_rotated() {
         let home = DataDir::new(&[&old]);
         let server = home.start(mode);
         server.psql(&format!("CREATE TABLE t AS SELECT '{SECRET}'"));
-        home.with_keys(&[&new]).check("ctl key rotate", Err("not among the given keys"));
-        home.with_keys(&[&new, &old]).check("ctl key rotate", Ok("encrypted with master key"));
+        home.with_keys(&[&new]).check_command("ctl key rotate", Err("not among the given keys"));
+        home.with_keys(&[&new, &old]).check_command("ctl key rotate", Ok("encrypted with master key"));
         server.psql("INSERT INTO t TABLE t");
         assert_eq!(server.stop(), Some(0));
-        home.with_keys(&[]).check(&start, Err("it is encrypted; set REDOUBT_KEY_FILE"));
-        home.with_keys(&[]).check("ctl key status", Ok("encrypted with master key"));
-        home.with_keys(&[&old]).check(&start, Err("not among the given keys"));
-        home.with_keys(&["password"]).check(&start, Err("line 1 is not 64 hexadecimal digits"));
-        home.with_keys(&[&new]).check("ctl inspect --node 1 --page 0", Ok("images of the group"));
+        home.with_keys(&[]).check_command(&start, Err("it is encrypted; set REDOUBT_KEY_FILE"));
+        home.with_keys(&[]).check_command("ctl key status", Ok("encrypted with master key"));
+        home.with_keys(&[&old]).check_command(&start, Err("not among the given keys"));
+        home.with_keys(&["password"]).check_command(&start, Err("line 1 is not 64 hexadecimal digits"));
+        home.with_keys(&[&new]).check_command("ctl inspect --node 1 --page 0", Ok("images of the group"));
         let server = home.start(mode);
         assert_eq!(server.psql("TABLE t"), [SECRET; 2].join("\n"));
         assert_eq!(server.stop(), Some(0));
@@ -130,25 +130,25 @@ fn a_restore_encrypts_a_cluster_and_its_archive_needs_every_key_that_wrote_to_it
     let restore = |from: &DataDir| format!("restore --from {}", from.dir.display());
     let server = plain.start("-c archive_mode=on");
     server.psql(&format!("CREATE TABLE t AS SELECT '{SECRET}'"));
-    plain.check("ctl backup create", Ok(""));
+    plain.check_command("ctl backup create", Ok(""));
     server.stop();
-    plain.with_keys(&[&old]).check("start", Err("it is not encrypted"));
+    plain.with_keys(&[&old]).check_command("start", Err("it is not encrypted"));
 
     let home = DataDir::new(&[&old]);
-    home.check(&restore(&plain), Ok("restored"));
+    home.check_command(&restore(&plain), Ok("restored"));
     let server = home.start("-c archive_mode=on");
     server.psql("SELECT pg_create_restore_point('old')");
-    home.with_keys(&[&new, &old]).check("ctl key rotate", Ok("pg_reload_conf"));
+    home.with_keys(&[&new, &old]).check_command("ctl key rotate", Ok("pg_reload_conf"));
     server.psql("SELECT pg_reload_conf()");
     server.psql("INSERT INTO t TABLE t");
     server.stop();
     assert!(!has_secret(&home.dir));
-    DataDir::new(&[]).check(&restore(&home), Err("it is encrypted"));
+    DataDir::new(&[]).check_command(&restore(&home), Err("it is encrypted"));
     for (key, target) in [(&old, ""), (&new, " --name old")] {
-        DataDir::new(&[key]).check(&(restore(&home) + target), Err("not among the given keys"));
+        DataDir::new(&[key]).check_command(&(restore(&home) + target), Err("not among the given keys"));
     }
     let again = DataDir::new(&[&new, &old]);
-    again.check(&restore(&home), Ok("restored"));
+    again.check_command(&restore(&home), Ok("restored"));
     assert_eq!(again.with_keys(&[&new]).start("").psql("SELECT count(*) FROM t"), "2");
 }
 
@@ -157,14 +157,14 @@ fn key_status_lists_the_keys_still_in_use_after_rotation() {
     let (old, new) = (new_key(), new_key());
     let (primary, standby) = (DataDir::new(&[&old]), DataDir::new(&[&old]));
     let server = primary.start("-c archive_mode=on");
-    primary.check("ctl backup create", Ok(""));
-    standby.check(&format!("restore --standby --from {}", primary.dir.display()), Ok(""));
+    primary.check_command("ctl backup create", Ok(""));
+    standby.check_command(&format!("restore --standby --from {}", primary.dir.display()), Ok(""));
     server.stop();
     for (home, says) in
         [(primary, "its archive also needs master key"), (standby, "it also needs master key")]
     {
-        home.with_keys(&[&new, &old]).check("ctl key rotate", Ok(says));
-        home.with_keys(&[]).check("ctl key status", Ok(says));
+        home.with_keys(&[&new, &old]).check_command("ctl key rotate", Ok(says));
+        home.with_keys(&[]).check_command("ctl key status", Ok(says));
     }
 }
 
@@ -174,19 +174,19 @@ fn a_restore_test_uses_only_the_current_key_and_passes_soon_after_a_rotation() {
     let home = DataDir::new(&[&old]);
     let server = home.start("--copies 1 -c archive_mode=on");
     server.psql("CREATE TABLE t AS SELECT 7");
-    home.check("ctl backup drill", Ok("proven"));
+    home.check_command("ctl backup drill", Ok("proven"));
     // The server still has the old key, which a new machine would lack.
-    home.with_keys(&[&new]).check("ctl backup drill", Err("not among the given keys"));
-    home.check("ctl backup verify", Err("could not verify"));
-    home.with_keys(&[&new, &old]).check("ctl key rotate", Ok(""));
-    home.check("ctl backup drill", Err("not among the given keys"));
+    home.with_keys(&[&new]).check_command("ctl backup drill", Err("not among the given keys"));
+    home.check_command("ctl backup verify", Err("could not verify"));
+    home.with_keys(&[&new, &old]).check_command("ctl key rotate", Ok(""));
+    home.check_command("ctl backup drill", Err("not among the given keys"));
     server.psql("SELECT pg_reload_conf()");
     let begun = std::time::Instant::now();
     while Server::read_log(&home.dir).matches("a base backup is done").count() < 2 {
         assert!(begun.elapsed().as_secs() < 120, "no base backup follows");
         server.psql("SELECT pg_switch_wal()");
     }
-    home.check("ctl backup drill", Ok("proven"));
+    home.check_command("ctl backup drill", Ok("proven"));
     server.psql("ALTER SYSTEM SET redoubt.archive_retention = '1s'");
     server.psql("SELECT pg_reload_conf()");
     let mut status = Command::new(redoubt_binary());
@@ -196,8 +196,8 @@ fn a_restore_test_uses_only_the_current_key_and_passes_soon_after_a_rotation() {
         assert!(begun.elapsed().as_secs() < 240, "the old key stays in use");
     }
     server.stop();
-    home.with_keys(&[&new]).check("ctl backup verify", Ok("valid"));
+    home.with_keys(&[&new]).check_command("ctl backup verify", Ok("valid"));
     let restored = DataDir::new(&[&new]);
-    restored.check(&format!("restore --copies 1 --from {}", home.dir.display()), Ok("restored"));
+    restored.check_command(&format!("restore --copies 1 --from {}", home.dir.display()), Ok("restored"));
     assert_eq!(restored.start("").psql("TABLE t"), "7");
 }

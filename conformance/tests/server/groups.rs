@@ -32,7 +32,7 @@ fn run_ctl(arguments: &[&str], dir: &Path) -> String {
     String::from_utf8(output.stdout).expect("words")
 }
 
-fn status(dir: &Path) -> Value {
+fn cluster_status(dir: &Path) -> Value {
     serde_json::from_str(&run_ctl(&["status", "--json"], dir)).expect("ctl status --json prints JSON")
 }
 
@@ -70,7 +70,7 @@ fn mini_transactions_across_groups_are_atomic_after_a_crash() {
     assert!(pgbench_command(&server, &["-i", "-q", "-s", "3"]).status().expect("pgbench starts").success());
     server.psql(CREATE_ACKED_TABLE_SQL);
     server.psql("CREATE INDEX kept_both ON kept (client, number, half)");
-    let first = status(&dir)["writer"]["next_lsn"].as_u64().expect("a number");
+    let first = cluster_status(&dir)["writer"]["next_lsn"].as_u64().expect("a number");
     drop(server);
     let mut noted = Vec::new();
     for turn in 0..ROUNDS {
@@ -95,7 +95,7 @@ fn mini_transactions_across_groups_are_atomic_after_a_crash() {
         assert_eq!(server.psql(by_index), by_table, "{when}: table and index disagree");
     }
     let server = Server::start(&dir);
-    let status = status(&dir);
+    let status = cluster_status(&dir);
     let groups = status["writer"]["groups"].as_array().expect("a list").len();
     assert!(groups >= 4, "the volume has {groups} groups");
     let last = status["writer"]["vdl"].as_u64().expect("a number");

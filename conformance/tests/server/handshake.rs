@@ -60,7 +60,7 @@ fn a_cancel_request_needs_the_whole_secret_key() {
         if !cancels {
             holder.query("SELECT pg_advisory_unlock(1)");
         }
-        assert_eq!(client.read_until_ready()[0].field(b'C').as_deref() == Some("57014"), cancels);
+        assert_eq!(client.read_until_ready()[0].error_field(b'C').as_deref() == Some("57014"), cancels);
     }
 }
 

@@ -26,7 +26,7 @@ fn start_under_ulimit(name: &str, resource: &str) -> Server {
 
 /// Returns the SQLSTATE of the first error, or else the first value of the last row.
 fn error_or_value(answer: &[Message]) -> String {
-    let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
+    let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.error_field(b'C'));
     let row = answer.iter().rfind(|message| message.kind == b'D');
     error.or_else(|| Some(String::from_utf8_lossy(row?.row_values()[0]?).into())).unwrap_or_default()
 }

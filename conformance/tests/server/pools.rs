@@ -22,13 +22,13 @@ fn start(name: &str, limit_mb: usize) -> Server {
 
 /// Returns the SQLSTATE of the first error, or else the first value of the last row.
 fn error_or_value(answer: &[Message]) -> String {
-    let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
+    let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.error_field(b'C'));
     let row = answer.iter().rfind(|message| message.kind == b'D');
     error.or_else(|| Some(String::from_utf8_lossy(row?.row_values()[0]?).into())).unwrap_or_default()
 }
 
 /// Returns the server's peak resident memory, excluding file-backed pages.
-fn peak_mb(server: &Server) -> usize {
+fn peak_memory_mb(server: &Server) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
     let kb = |field: &str| {
         let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("Linux tells");
@@ -37,7 +37,7 @@ fn peak_mb(server: &Server) -> usize {
     kb("VmHWM").saturating_sub(kb("RssFile")) >> 10
 }
 
-fn sessions_mb(server: &Server) -> usize {
+fn session_memory_mb(server: &Server) -> usize {
     let sum = server.psql("SELECT sum(session_bytes)::int8 >> 20 FROM redoubt_session_memory()");
     sum.parse().expect("a number")
 }
@@ -59,7 +59,7 @@ fn send_and_sync(client: &mut RawClient, messages: &[u8]) -> Vec<Message> {
 
 /// Opens a session that has prepared and run the given number of join statements. Each statement returns its own
 /// number: for example, `s7` returns 7.
-fn pooled_session(server: &Server, statements: usize) -> RawClient {
+fn open_session_with_statements(server: &Server, statements: usize) -> RawClient {
     let (mut client, mut messages) = (RawClient::open_session(server.port), Vec::new());
     for number in 0..statements {
         let name = format!("s{number}");
@@ -73,7 +73,7 @@ fn pooled_session(server: &Server, statements: usize) -> RawClient {
 fn check_pool(name: &str, limit_mb: usize, sessions: usize, statements: usize) {
     let server = start(name, limit_mb);
     server.psql(CREATE_TABLE_SQL);
-    let mut pool = Vec::from_iter((0..sessions).map(|_| pooled_session(&server, statements)));
+    let mut pool = Vec::from_iter((0..sessions).map(|_| open_session_with_statements(&server, statements)));
     let large = format!("SELECT length(repeat('x', {}))", (limit_mb / 16) << 20);
     assert_eq!(server.psql(&large), ((limit_mb / 16) << 20).to_string());
     for (number, client) in pool.iter_mut().enumerate() {
@@ -83,7 +83,7 @@ fn check_pool(name: &str, limit_mb: usize, sessions: usize, statements: usize) {
             number.to_string()
         );
     }
-    assert!(peak_mb(&server) <= limit_mb, "the server had {} MB", peak_mb(&server));
+    assert!(peak_memory_mb(&server) <= limit_mb, "the server had {} MB", peak_memory_mb(&server));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn idle_sessions_evict_their_plans_before_a_statement_fails() {
         (0..250).map(|number| format!("PERFORM {number} FROM t a JOIN t b USING (id) WHERE id = 1;"));
     let body = String::from_iter(queries);
     server.psql(&format!("CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS 'BEGIN {body} RETURN 1; END'"));
-    let [mut idle, mut in_transaction] = [(); 2].map(|()| pooled_session(&server, 250));
+    let [mut idle, mut in_transaction] = [(); 2].map(|()| open_session_with_statements(&server, 250));
     let mut caller = RawClient::open_session(server.port);
     assert_eq!(error_or_value(&caller.query("SELECT f()")), "1");
     let mut guest = session_with_borrowed_plan(&server);
@@ -126,10 +126,10 @@ fn idle_sessions_evict_their_plans_before_a_statement_fails() {
     let s8 = encode_bind_execute("s8");
     let (bind, run) = s8.split_at(s8.len() - 10);
     send_and_sync(&mut in_transaction, bind);
-    assert!(sessions_mb(&server) >= 9);
+    assert!(session_memory_mb(&server) >= 9);
     let greedy = "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..9999 LOOP s[i] := repeat('x', 65000) || i; END LOOP; END $$";
     assert_eq!(error_or_value(&RawClient::open_session(server.port).query(greedy)), "53200");
-    assert!(sessions_mb(&server) <= 4, "{} MB", sessions_mb(&server));
+    assert!(session_memory_mb(&server) <= 4, "{} MB", session_memory_mb(&server));
 
     server.psql("UPDATE t SET v = 1");
     assert_eq!(error_or_value(&send_and_sync(&mut idle, &encode_bind_execute("s7"))), "8");
@@ -203,20 +203,22 @@ fn statement_eviction_is_invisible_to_the_client() {
     };
     for step in STEPS_SQL.lines() {
         let answer = kept.query(step);
-        let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
+        let error =
+            answer.iter().find(|message| message.kind == b'E').and_then(|error| error.error_field(b'C'));
         assert_eq!(error.as_deref(), step.split_once("-- ").map(|(_, code)| code), "{step}");
         assert_eq!(shown(evicted.query(step)), shown(answer), "{step}");
         evicted.query("DISCARD PLANS");
     }
 
     server.psql(CREATE_TABLE_SQL);
-    let mut client = pooled_session(&server, 250);
+    let mut client = open_session_with_statements(&server, 250);
     let describe = encode_message(b'D', b"Ss7\0");
     let bodies = |answer: Vec<Message>| Vec::from_iter(answer.into_iter().map(|message| message.body));
-    let (description, before_mb) = (bodies(send_and_sync(&mut client, &describe)), sessions_mb(&server));
+    let (description, before_mb) =
+        (bodies(send_and_sync(&mut client, &describe)), session_memory_mb(&server));
     client.query("DISCARD PLANS");
     assert_eq!(bodies(send_and_sync(&mut client, &describe)), description);
-    assert!(sessions_mb(&server) + 3 <= before_mb);
+    assert!(session_memory_mb(&server) + 3 <= before_mb);
     assert_eq!(error_or_value(&send_and_sync(&mut client, &encode_bind_execute("s7"))), "7");
 }
 
@@ -259,7 +261,8 @@ fn a_notification_is_stored_once_for_all_listeners() {
     let mut bystander = RawClient::open_session(server.port);
     bystander.query("LISTEN other");
     bystander.query("BEGIN");
-    let (before_mb, usage) = (peak_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.03 AND 0.04");
+    let (before_mb, usage) =
+        (peak_memory_mb(&server), "SELECT pg_notification_queue_usage() BETWEEN 0.03 AND 0.04");
     server.psql(&format!(
         "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, repeat(' ', 3996) || g))
          FROM generate_series(1, {NOTIFICATION_COUNT}) g"
@@ -278,7 +281,7 @@ fn a_notification_is_stored_once_for_all_listeners() {
         }
     }
     assert_eq!(server.psql("SELECT pg_notification_queue_usage()"), "0");
-    assert!(peak_mb(&server) < before_mb + 40, "from {before_mb} to {} MB", peak_mb(&server));
+    assert!(peak_memory_mb(&server) < before_mb + 40, "from {before_mb} to {} MB", peak_memory_mb(&server));
 }
 
 #[test]
@@ -297,9 +300,9 @@ fn repeated_listen_loses_nothing_and_channels_count_as_session_memory() {
         "a"
     );
     listener.query("DO $$ BEGIN FOR i IN 1..10000 LOOP EXECUTE 'LISTEN c' || i; END LOOP; END $$");
-    assert!(sessions_mb(&server) >= 3);
+    assert!(session_memory_mb(&server) >= 3);
     listener.query("UNLISTEN *");
-    assert!(sessions_mb(&server) < 2);
+    assert!(session_memory_mb(&server) < 2);
 }
 
 #[test]
@@ -313,7 +316,7 @@ fn a_full_queue_rejects_notifications_until_its_listener_leaves() {
     let outcomes = [(); 6].map(|()| error_or_value(&sender.query(ten_mb)));
     assert_eq!(outcomes, ["1500", "1500", "1500", "1500", "1500", "54000"]);
     assert_eq!(error_or_value(&sender.query("SELECT pg_notification_queue_usage()")), "1");
-    assert!(sessions_mb(&server) < 5, "the queue is not its sender's memory");
+    assert!(session_memory_mb(&server) < 5, "the queue is not its sender's memory");
     assert!(listener.query("UNLISTEN news; COMMIT").iter().all(|message| message.kind != b'A'));
     assert_eq!(error_or_value(&sender.query(ten_mb)), "1500");
     assert_eq!(error_or_value(&sender.query("SELECT pg_notification_queue_usage()")), "0");

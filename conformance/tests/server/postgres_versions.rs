@@ -131,7 +131,7 @@ fn blockers_are_listed_and_nothing_changes() {
 #[test]
 fn readers_and_standbys_follow_an_upgrade_and_the_backtrack_that_undoes_it() {
     let (dir, copy) = (scratch_dir("versions-primary"), scratch_dir("versions-standby"));
-    let port = redoubt_conformance::unused_ports(8);
+    let port = redoubt_conformance::unused_port_range(8);
     let primary = Server::start_with(&dir, port, &["--processes", "--readers", "1", "-c", "archive_mode=on"]);
     primary.psql("CREATE TABLE t AS SELECT 1 a");
     command_output(&mut command(&dir, &["ctl", "backup", "create"]));

@@ -44,7 +44,7 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
         .iter_mut()
         .map(|waiter| waiter.read_until_ready().remove(0))
         .filter(|first| first.kind == b'E');
-    let codes: Vec<_> = failures.filter_map(|error| error.field(b'C')).collect();
+    let codes: Vec<_> = failures.filter_map(|error| error.error_field(b'C')).collect();
     assert!(!codes.is_empty() && codes.iter().all(|code| code == "53000"), "{codes:?}");
     assert!(waiters.iter_mut().all(|waiter| waiter.query("TABLE t")[0].kind == b'T'));
 
@@ -99,7 +99,7 @@ fn child_processes(parent: u32) -> Vec<(u32, String)> {
 #[test]
 fn instances_leave_memory_to_nodes_in_other_processes() {
     let [alone, beside, halved] = [&[][..], &["--processes"], &["--processes", "--readers=1"]].map(|mode| {
-        let port = redoubt_conformance::unused_ports(5);
+        let port = redoubt_conformance::unused_port_range(5);
         let server =
             Server::start_with(&scratch_dir("limit").join("data"), port, &[mode, &["--copies=1"]].concat());
         let limit = server.psql("SELECT setting FROM pg_settings WHERE name = 'redoubt.memory_limit'");

@@ -38,14 +38,14 @@ const FORCE_INDEX_SCAN_SQL: &str =
 /// This test's part of `bench/ceilings.json`.
 #[derive(Deserialize)]
 struct CostLimits {
-    cold_round_trips: Vec<ColdStatement>,
+    cold_round_trips: Vec<ColdCacheStatement>,
     bytes_between_members: NetworkBytes,
 }
 
 /// A statement, and the maximum number of round trips to storage that it may take on a newly started server, including
 /// catalog reads.
 #[derive(Deserialize)]
-struct ColdStatement {
+struct ColdCacheStatement {
     sql: String,
     ceiling: u32,
 }
@@ -64,7 +64,7 @@ fn cost_limits() -> CostLimits {
     serde_json::from_str(&text).expect("they are well formed")
 }
 
-fn start(dir: &Path, role: &[&str]) -> (Server, u16) {
+fn start_with_metrics(dir: &Path, role: &[&str]) -> (Server, u16) {
     let port = unused_port();
     let settings = format!(
         "shared_buffers=128MB autovacuum=off redoubt.prewarm=off redoubt.file_cache_size=0 redoubt.column_cache=0 \
@@ -78,14 +78,14 @@ fn start(dir: &Path, role: &[&str]) -> (Server, u16) {
 fn cold_pages_are_fetched_together() {
     let scratch = scratch_dir("round-trips");
     let (dir, rows) = (scratch.join("data"), scratch.join("rows").display().to_string());
-    let (server, _) = start(&dir, &[]);
+    let (server, _) = start_with_metrics(&dir, &[]);
     server.psql(SCHEMA_SQL);
     server.psql("VACUUM ANALYZE people");
     server.psql(&format!("COPY (SELECT 20000 + id, md5('c' || id) FROM scattered) TO '{rows}'"));
     assert_eq!(server.stop(), Some(0));
     let mut over = Vec::new();
-    for ColdStatement { sql: job, ceiling } in cost_limits().cold_round_trips {
-        let (server, port) = start(&dir, &[]);
+    for ColdCacheStatement { sql: job, ceiling } in cost_limits().cold_round_trips {
+        let (server, port) = start_with_metrics(&dir, &[]);
         let counts = || {
             read_metrics(port, ["redoubt_page_read_round_trips_total", "redoubt_page_reads_total"])
                 .expect("metrics")
@@ -108,7 +108,7 @@ fn cold_pages_are_fetched_together() {
 
 #[test]
 fn misses_and_commits_send_few_bytes() {
-    let bytes = match Network::run_in_namespace(|network| Ok(count_bytes(network))) {
+    let bytes = match Network::run_in_namespace(|network| Ok(measure_network_bytes(network))) {
         Ok(bytes) => bytes,
         Err(reason) => return report_skipped("bytes between members", &reason),
     };
@@ -119,7 +119,7 @@ fn misses_and_commits_send_few_bytes() {
 
 /// Measures the bytes per miss and per commit. Takes the minimum of several rounds, because on a busy machine packets
 /// are retransmitted and reads are hedged.
-fn count_bytes(network: &Network) -> NetworkBytes {
+fn measure_network_bytes(network: &Network) -> NetworkBytes {
     const COMMIT_COUNT: u32 = 100;
     let dir = scratch_dir("bytes").join("data");
     let run_pgbench = |server: &Server, options: &str| {
@@ -127,7 +127,7 @@ fn count_bytes(network: &Network) -> NetworkBytes {
         let ran = Command::new(pgbench_path()).args(words.split(' ')).output().expect("pgbench runs");
         assert!(ran.status.success(), "{ran:?}");
     };
-    let (server, _) = start(&dir, &["--processes"]);
+    let (server, _) = start_with_metrics(&dir, &["--processes"]);
     run_pgbench(&server, "-iq -s2");
     assert_eq!(server.stop(), Some(0));
     let node = |id: u8| {
@@ -144,7 +144,7 @@ fn count_bytes(network: &Network) -> NetworkBytes {
         )
     };
     let _nodes = Vec::from_iter((1..=6).map(node));
-    let (server, port) = start(&dir, &["--processes", "--writer"]);
+    let (server, port) = start_with_metrics(&dir, &["--processes", "--writer"]);
     let sent = || network.bytes_sent().iter().sum::<u64>() as f64;
     let misses = || read_metrics(port, ["redoubt_page_reads_total"]).expect("metrics")[0];
     let mut least = NetworkBytes { miss: f64::MAX, commit: f64::MAX };

@@ -1,6 +1,6 @@
 //! Tests signals that arrive during startup.
 
-use redoubt_conformance::{Server, members, scratch_dir, unused_ports};
+use redoubt_conformance::{Server, members, scratch_dir, unused_port_range};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -17,11 +17,11 @@ struct StartingServer {
 
 impl StartingServer {
     fn new(arguments: &[&str]) -> Self {
-        Self::with_log(arguments, "data.log")
+        Self::start_with_log_file(arguments, "data.log")
     }
 
-    fn with_log(arguments: &[&str], log: &str) -> Self {
-        let (steps, port) = (scratch_dir("signals"), unused_ports(6));
+    fn start_with_log_file(arguments: &[&str], log: &str) -> Self {
+        let (steps, port) = (scratch_dir("signals"), unused_port_range(6));
         let (dir, pause_file) = (steps.join("data"), steps.join("waiting"));
         fs::write(steps.join("directory-filled"), "").expect("written");
         let mut command = Server::command(&dir, port, arguments);
@@ -89,7 +89,7 @@ fn a_reload_during_the_start_takes_effect_afterwards() {
 /// the SIGHUP, every write to the log fails.
 #[test]
 fn a_server_runs_although_its_log_cannot_be_written() {
-    let mut server = StartingServer::with_log(&[], "/dev/full");
+    let mut server = StartingServer::start_with_log_file(&[], "/dev/full");
     fs::write(server.dir.join("postgresql.conf"), "work_mem = 7MB\n").expect("written");
     server.signal("-HUP");
     fs::remove_file(&server.pause_file).expect("removed");

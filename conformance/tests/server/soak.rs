@@ -30,7 +30,7 @@ const TRANSACTIONS_PER_SAMPLE: u64 = 16_000;
 /// The duration, data size and settings of a run.
 struct SoakConfig {
     /// The pgbench arguments that limit how long pgbench runs between two samples.
-    run_limit: [String; 2],
+    run_limit_args: [String; 2],
     scale: &'static str,
     shared_buffers_bytes: u64,
     settings: &'static [&'static str],
@@ -42,7 +42,7 @@ impl SoakConfig {
     fn new() -> SoakConfig {
         match std::env::var("SOAK_MINUTES") {
             Ok(minutes) => SoakConfig {
-                run_limit: [
+                run_limit_args: [
                     "-T".into(),
                     (60 * minutes.parse::<u64>().expect("a number") / SAMPLE_COUNT).to_string(),
                 ],
@@ -52,7 +52,7 @@ impl SoakConfig {
                 log_bytes: 2 << 30,
             },
             Err(_) => SoakConfig {
-                run_limit: ["-t".into(), (TRANSACTIONS_PER_SAMPLE / CLIENT_COUNT).to_string()],
+                run_limit_args: ["-t".into(), (TRANSACTIONS_PER_SAMPLE / CLIENT_COUNT).to_string()],
                 scale: "1",
                 shared_buffers_bytes: 32 << 20,
                 settings: &[
@@ -155,10 +155,10 @@ fn memory_use_and_directory_size_level_off() {
     let started = Instant::now();
     let looks: Vec<Sample> = (0..SAMPLE_COUNT)
         .map(|_| {
-            run_pgbench(&server, &plan.run_limit);
+            run_pgbench(&server, &plan.run_limit_args);
             let look = Sample::take(&server);
             let Sample { transactions, memory_bytes, directory_bytes, history_bytes, .. } = look;
-            let [memory, directory, history] = [memory_bytes, directory_bytes, history_bytes].map(mib);
+            let [memory, directory, history] = [memory_bytes, directory_bytes, history_bytes].map(to_mib);
             println!(
                 "{:>8} {transactions:>12} {memory:>10} {directory:>13} {history:>11}",
                 started.elapsed().as_secs()
@@ -168,13 +168,18 @@ fn memory_use_and_directory_size_level_off() {
         .collect();
     let bound = plan.shared_buffers_bytes + EXTRA_MEMORY_BYTES;
     let most = looks.iter().map(|look| look.memory_bytes).max().expect("there were looks");
-    assert!(most <= bound, "{} MiB of memory, more than {}", mib(most), mib(bound));
+    assert!(most <= bound, "{} MiB of memory, more than {}", to_mib(most), to_mib(bound));
     // The directory's size shows whether space is reused only if the log has wrapped around.
     let [redo_bytes] = read_metrics(metrics_port, ["redoubt_redo_bytes_total"]).expect("the server counts");
     let written = redo_bytes as u64 * LOG_COPIES;
-    assert!(written > 2 * plan.log_bytes, "only {} MiB of log were written", mib(written));
+    assert!(written > 2 * plan.log_bytes, "only {} MiB of log were written", to_mib(written));
     let log = looks.iter().map(|look| look.log_bytes).max().expect("there were looks");
-    assert!(log > 0 && log <= plan.log_bytes, "{} MiB of log, more than {}", mib(log), mib(plan.log_bytes));
+    assert!(
+        log > 0 && log <= plan.log_bytes,
+        "{} MiB of log, more than {}",
+        to_mib(log),
+        to_mib(plan.log_bytes)
+    );
     // Page files grow until the cleaner compacts them, which happens at unpredictable times. A leak raises the size
     // that they shrink back to.
     let [half, end] = [SAMPLE_COUNT / 2, SAMPLE_COUNT - 1].map(|last| {
@@ -189,11 +194,11 @@ fn memory_use_and_directory_size_level_off() {
     assert!(
         end <= half + half / 8,
         "besides the log, the directory went from {} MiB to {}",
-        mib(half),
-        mib(end)
+        to_mib(half),
+        to_mib(end)
     );
 }
 
-fn mib(bytes: u64) -> u64 {
+fn to_mib(bytes: u64) -> u64 {
     bytes >> 20
 }

@@ -9,7 +9,7 @@ mod reference;
 pub mod test_server;
 
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
-use reference::Reference;
+use reference::ReferenceServer;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -24,11 +24,11 @@ const CANCEL_DELAYS: [Duration; 2] = [Duration::from_millis(150), Duration::from
 /// A statement whose memory grows by at least this much with medium-sized arguments is also run with large ones. That
 /// run fails the test if the statement allocates eight times the size of its arguments without checking the memory
 /// limit.
-const LARGE_GROWTH_KB: u64 = 14 << 10;
+const LARGE_RUN_THRESHOLD_KB: u64 = 14 << 10;
 
 #[test]
 fn every_function() {
-    call_all_functions(&std::env::var("SWEEP_ONLY").unwrap_or_default(), 1, Some(Reference::start()));
+    call_all_functions(&std::env::var("SWEEP_ONLY").unwrap_or_default(), 1, Some(ReferenceServer::start()));
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn a_sample_of_the_functions_handles_large_arguments() {
 
 /// Calls every `stride`th function whose name matches. If a reference PostgreSQL server is given, also lists the calls
 /// that are slow in Redoubt but fast in PostgreSQL.
-fn call_all_functions(pattern: &str, stride: u32, mut reference: Option<Reference>) {
+fn call_all_functions(pattern: &str, stride: u32, mut reference: Option<ReferenceServer>) {
     let dir = scratch_dir("sweep").join("data");
     let cases = prepare_calls(&dir, pattern, stride);
     assert!(!cases.is_empty(), "no function matches");
@@ -89,7 +89,7 @@ fn run_at_all_sizes(subject: &mut SweepServer, statement: &str) -> Result<RunSta
         if longest.is_cancelled || longest.is_out_of_memory {
             run(ARGUMENT_SIZES[0], CANCEL_DELAYS[0])?;
         }
-        if longest.memory_growth_kb >= LARGE_GROWTH_KB {
+        if longest.memory_growth_kb >= LARGE_RUN_THRESHOLD_KB {
             run(ARGUMENT_SIZES[2], CANCEL_DELAYS[1])?;
         }
     }

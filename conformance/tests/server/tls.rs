@@ -29,7 +29,7 @@ fn use_rustls(server: &Server) {
 
 /// Returns the output of `openssl s_client` until the connection ends: the server's data, and a line for each TLS
 /// message. The client's stdin stays open, so that it does not close the connection itself.
-fn transcript(server: &Server, options: &str, input: &[u8]) -> String {
+fn s_client_transcript(server: &Server, options: &str, input: &[u8]) -> String {
     let words =
         format!("s_client -starttls postgres -connect 127.0.0.1:{} -msg -quiet {options}", server.port);
     let mut command = Command::new(openssl_path());
@@ -58,7 +58,7 @@ fn check_with_openssl(server: &Server) {
         encode_message(b'X', b""),
     ];
     for cipher in CIPHER_SUITES {
-        let printed = transcript(server, cipher, &session(&query.concat()));
+        let printed = s_client_transcript(server, cipher, &session(&query.concat()));
         assert!(printed.contains("ANSWERED"), "{cipher}: {printed:.9000}");
         assert_last_alert(&printed, "warning close_notify");
     }
@@ -74,13 +74,16 @@ fn check_with_openssl(server: &Server) {
     ];
     for (input, expect) in endings {
         for version in ["-tls1_2", "-tls1_3"] {
-            let printed = transcript(server, version, &input);
+            let printed = s_client_transcript(server, version, &input);
             assert!(printed.contains(expect), "{printed}");
             assert_last_alert(&printed, "warning close_notify");
         }
     }
     // `R` requests a renegotiation. OpenSSL exits when the server declines it.
-    assert_last_alert(&transcript(server, "-tls1_2 -no_ign_eof", b"R\n"), "warning no_renegotiation");
+    assert_last_alert(
+        &s_client_transcript(server, "-tls1_2 -no_ign_eof", b"R\n"),
+        "warning no_renegotiation",
+    );
 }
 
 #[test]

@@ -197,7 +197,7 @@ fn format_3_index_keys_lose_their_padding_and_allow_long_adjacent_keys() {
 }
 
 #[test]
-fn a_standby_of_format_3_is_marked_and_reads_definitions_that_are_not_bound() {
+fn a_format_3_standby_updates_its_version_file_and_reads_unbound_definitions() {
     let dir = unpack("format-3-definitions");
     let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
     restore.args(["restore", "--standby", "--from"]).arg(&dir).arg("-D").arg(&new);

@@ -18,18 +18,18 @@ impl CopiesFixture {
         CopiesFixture(unpack(fixture).parent().expect("a scratch directory").into())
     }
 
-    fn with_key(&self, mut command: Command) -> Command {
+    fn with_key_file(&self, mut command: Command) -> Command {
         command.envs(Some(("REDOUBT_KEY_FILE", self.0.join("key"))).filter(|(_, key)| key.exists()));
         command
     }
 
     fn start(&self, name: &str, arguments: &[&str]) -> Server {
         let (dir, port) = (self.0.join(name), unused_port());
-        Server::start_from_command(self.with_key(Server::command(&dir, port, arguments)), &dir, port)
+        Server::start_from_command(self.with_key_file(Server::command(&dir, port, arguments)), &dir, port)
     }
 
-    fn redoubt(&self, words: &str) {
-        let mut command = self.with_key(Command::new(redoubt_binary()));
+    fn run_redoubt(&self, words: &str) {
+        let mut command = self.with_key_file(Command::new(redoubt_binary()));
         let output = command.current_dir(&self.0).args(words.split(' ')).output().expect("the binary starts");
         assert!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
     }
@@ -37,7 +37,7 @@ impl CopiesFixture {
 
 /// Checks that all tables reflect exactly the given steps, a space-separated list of the names in the table `steps`.
 #[track_caller]
-fn check(server: &Server, steps: &str) {
+fn check_applied_steps(server: &Server, steps: &str) {
     let all = "SELECT string_agg(name, ' ' ORDER BY name), (SELECT sum(n) FROM filler), (SELECT sum(n) FROM untouched)
                FROM steps";
     assert_eq!(server.psql(all), format!("{steps}|{}|50005000", 100 * steps.split(' ').count()));
@@ -50,14 +50,14 @@ fn run_step(server: &Server, name: &str) {
 #[test]
 fn snapshots_and_archives_are_restored_and_cloned() {
     for copies in FIXTURES.map(CopiesFixture::from_fixture) {
-        copies.redoubt("ctl backup verify -D data/archive");
+        copies.run_redoubt("ctl backup verify -D data/archive");
         for (name, command, steps) in [
             ("a", "restore --from data/archive --snapshot kept -D", "snapshot"),
             ("b", "ctl clone -D data/archive --snapshot kept", "snapshot"),
             ("c", "ctl clone -D data/archive", "parent snapshot standby"),
         ] {
-            copies.redoubt(&format!("{command} {name}"));
-            check(&copies.start(name, &[]), steps);
+            copies.run_redoubt(&format!("{command} {name}"));
+            check_applied_steps(&copies.start(name, &[]), steps);
         }
     }
 }
@@ -69,8 +69,8 @@ fn a_parent_continues_its_archive_and_backtracks_to_its_snapshot() {
     let settings = ["-c", "archive_mode=on", "-c", "redoubt.archive_retention=20000d"];
     let server = copies.start("data", &settings);
     run_step(&server, "upgraded");
-    copies.redoubt("ctl clone new -D data");
-    check(&copies.start("new", &[]), "parent snapshot standby upgraded");
+    copies.run_redoubt("ctl clone new -D data");
+    check_applied_steps(&copies.start("new", &[]), "parent snapshot standby upgraded");
     let folder = fs::read_to_string(server.dir.join("archive_location")).expect("it archives");
     let moved = server.dir.join(folder.trim());
     fs::write(copies.0.join("standby/primary_archive"), format!("{}\n", moved.display())).expect("written");
@@ -78,25 +78,25 @@ fn a_parent_continues_its_archive_and_backtracks_to_its_snapshot() {
     wait_until("its standby follows", || {
         standby.try_psql("SELECT count(*) FROM steps").as_deref() == Ok("4")
     });
-    check(&standby, "parent snapshot standby upgraded");
+    check_applied_steps(&standby, "parent snapshot standby upgraded");
     standby.kill();
-    copies.redoubt("backtrack --snapshot kept -D data");
-    check(&server, "snapshot");
-    copies.redoubt("ctl backup verify -D data");
+    copies.run_redoubt("backtrack --snapshot kept -D data");
+    check_applied_steps(&server, "snapshot");
+    copies.run_redoubt("ctl backup verify -D data");
 }
 
 #[test]
 fn a_clone_is_migrated_despite_kills_and_then_detached() {
     for copies in FIXTURES.map(CopiesFixture::from_fixture) {
         let dir = copies.0.join("clone");
-        kill_while_starting(|| copies.with_key(Server::command(&dir, unused_port(), &[])));
+        kill_while_starting(|| copies.with_key_file(Server::command(&dir, unused_port(), &[])));
         let server = copies.start("clone", &[]);
-        check(&server, "clone1 clone2 clone3 parent snapshot");
+        check_applied_steps(&server, "clone1 clone2 clone3 parent snapshot");
         run_step(&server, "upgraded");
-        copies.redoubt("ctl detach -D clone");
+        copies.run_redoubt("ctl detach -D clone");
         wait_until("the origin is gone", || !dir.join("origin").exists());
         server.kill();
-        check(&copies.start("clone", &[]), "clone1 clone2 clone3 parent snapshot upgraded");
+        check_applied_steps(&copies.start("clone", &[]), "clone1 clone2 clone3 parent snapshot upgraded");
     }
 }
 
@@ -107,10 +107,10 @@ fn a_standby_serves_queries_and_is_promoted() {
         let version = fs::read_to_string(copies.0.join("standby/REDOUBT_VERSION")).expect("a cluster");
         assert_eq!(version, "7\nembedded\n");
         wait_until("its own log is replayed", || server.psql("SELECT count(*) FROM steps") == "3");
-        check(&server, "parent snapshot standby");
-        copies.redoubt("ctl promote --allow-data-loss -D standby");
+        check_applied_steps(&server, "parent snapshot standby");
+        copies.run_redoubt("ctl promote --allow-data-loss -D standby");
         run_step(&server, "upgraded");
         server.kill();
-        check(&copies.start("standby", &[]), "parent snapshot standby upgraded");
+        check_applied_steps(&copies.start("standby", &[]), "parent snapshot standby upgraded");
     }
 }

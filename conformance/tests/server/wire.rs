@@ -290,7 +290,7 @@ fn statements_that_nest_too_deeply_are_refused() {
     assert!(peak_bytes(&server) < 2048 * MIB, "{} bytes", peak_bytes(&server));
 }
 
-fn only_value(answer: &[Message]) -> Vec<u8> {
+fn first_value(answer: &[Message]) -> Vec<u8> {
     let row = answer.iter().find(|message| message.kind == b'D').unwrap_or_else(|| panic!("{answer:?}"));
     row.row_values()[0].expect("not NULL").to_vec()
 }
@@ -303,7 +303,7 @@ fn typical_orm_statements_succeed() {
     let list = |count: usize| (1..=count).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
     let check = |client: &mut RawClient, text: &str, expect: &str| {
         let answer = try_statement(client, text).unwrap_or_else(|error| panic!("{error}"));
-        assert_eq!(String::from_utf8_lossy(&only_value(&answer)), expect);
+        assert_eq!(String::from_utf8_lossy(&first_value(&answer)), expect);
     };
     check(&mut client, &format!("SELECT count(*) FROM t WHERE a IN ({})", list(30_000)), "1000");
     check(&mut client, &format!("SELECT count(*) FROM t WHERE a NOT IN ({})", list(30_000)), "0");
@@ -331,7 +331,7 @@ fn typical_orm_statements_succeed() {
     client.send(b'S', b"");
     let answer = client.read_until_ready();
     assert_eq!(last_error(&answer), None);
-    assert_eq!(only_value(&answer), b"10000");
+    assert_eq!(first_value(&answer), b"10000");
 }
 
 /// Transfers 100 MB by every available method.
@@ -346,7 +346,7 @@ fn a_value_of_100_mb_can_be_sent_and_received() {
     let text = std::str::from_utf8(&value).expect("letters");
 
     let answer = client.query(&format!("SELECT '{text}'"));
-    assert!(only_value(&answer) == value, "a literal comes back as it was");
+    assert!(first_value(&answer) == value, "a literal comes back as it was");
     drop(answer);
     // Format 0 is text, 1 is binary; type 25 is text, 17 is bytea, whose text form is twice as long.
     for (type_oid, format) in [(25i32, 0u8), (25, 1), (17, 1)] {
@@ -361,7 +361,7 @@ fn a_value_of_100_mb_can_be_sent_and_received() {
         drop(bind);
         let answer = client.read_until_ready();
         assert_eq!(last_error(&answer), None, "type {type_oid}, format {format}");
-        assert!(only_value(&answer) == value, "type {type_oid}, format {format}");
+        assert!(first_value(&answer) == value, "type {type_oid}, format {format}");
     }
     check_still_serving(&server);
     let grown = peak_bytes(&server).saturating_sub(before);
@@ -386,7 +386,7 @@ fn notices_arrive_while_the_statement_runs() {
     }
     let kinds: Vec<char> = told.iter().map(|message| message.kind.into()).collect();
     assert_eq!(kinds, ['T', 'D', 'C', 'N']);
-    assert_eq!(told[3].field(b'M').as_deref(), Some("before"));
+    assert_eq!(told[3].error_field(b'M').as_deref(), Some("before"));
     holder.query("SELECT pg_advisory_unlock(1)");
     let kinds: Vec<char> = client.read_until_ready().iter().map(|message| message.kind.into()).collect();
     assert_eq!(kinds, ['C', 'Z']);
@@ -407,7 +407,7 @@ fn run_unnamed(client: &mut RawClient, text: &str, types: &[u32], values: &[&str
     client.send(b'E', b"\0\0\0\0\0");
     client.send(b'S', b"");
     let answer = client.read_until_ready();
-    last_error(&answer).unwrap_or_else(|| String::from_utf8_lossy(&only_value(&answer)).into_owned())
+    last_error(&answer).unwrap_or_else(|| String::from_utf8_lossy(&first_value(&answer)).into_owned())
 }
 
 /// Checks that a repeated query text sees changes made since its last run. Drivers that use unnamed statements send the
@@ -415,7 +415,7 @@ fn run_unnamed(client: &mut RawClient, text: &str, types: &[u32], values: &[&str
 /// changed in between.
 #[test]
 fn a_repeated_query_text_reflects_changes_since_its_last_run() {
-    const INT4: u32 = 23;
+    const INT4_OID: u32 = 23;
     const TEXT: u32 = 25;
     let server = start("unnamed", &[]);
     server.psql(
@@ -433,10 +433,10 @@ fn a_repeated_query_text_reflects_changes_since_its_last_run() {
     check("", by_a, &[], &["1"], "one");
     check("", by_a, &[], &["10"], "ten");
     let type_of = "SELECT pg_typeof($1)";
-    check("", type_of, &[INT4], &["1"], "integer");
+    check("", type_of, &[INT4_OID], &["1"], "integer");
     check("", type_of, &[TEXT], &["1"], "text");
     check("ALTER TABLE t ALTER a TYPE text USING a || 'x'", by_a, &[], &["1x"], "one");
-    check("", by_a, &[INT4], &["1"], "42883 operator does not exist: text = integer");
+    check("", by_a, &[INT4_OID], &["1"], "42883 operator does not exist: text = integer");
     check("ALTER TABLE t ALTER b TYPE int USING length(b) + 4", by_a, &[], &["1x"], "7");
     check(
         "ALTER TABLE t RENAME TO old; CREATE VIEW t AS SELECT a, 'new' b FROM old",

@@ -9,11 +9,11 @@ const ENDLESS_STATEMENTS: [&str; 3] = [
     "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
     "SELECT count(*) FROM (SELECT generate_series(1, (SELECT 9e18::bigint))) s",
 ];
-const OTHER_SESSIONS: &str =
+const FROM_OTHER_SESSIONS_SQL: &str =
     "FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'";
 
 fn wait_for_active(client: &mut RawClient, count: usize) {
-    let sql = format!("SELECT count(*) {OTHER_SESSIONS} AND state = 'active'");
+    let sql = format!("SELECT count(*) {FROM_OTHER_SESSIONS_SQL} AND state = 'active'");
     wait_until(&format!("{count} statements run"), || query_summary(client, &sql) == count.to_string());
 }
 
@@ -33,7 +33,7 @@ fn more_endless_statements_than_cores_block_no_session_and_can_be_stopped() {
     };
     for (function, code) in [("pg_cancel_backend", "57014"), ("pg_terminate_backend", "57P01")] {
         let (mut clients, mut operator) = occupy();
-        query_summary(&mut operator, &format!("SELECT {function}(pid) {OTHER_SESSIONS}"));
+        query_summary(&mut operator, &format!("SELECT {function}(pid) {FROM_OTHER_SESSIONS_SQL}"));
         clients.iter_mut().for_each(|client| assert_eq!(response_summary(&client.read_until_ready()), code));
         wait_for_active(&mut operator, 0);
     }
@@ -60,7 +60,7 @@ fn waiting_sessions_can_be_terminated() {
     // This row is too large for any socket buffer, so once its first byte arrives, the server is blocked in the write.
     send_query(&mut deaf, "SELECT repeat(repeat('x', 10000), 6000)");
     deaf.receive_byte().expect("the answer begins");
-    query_summary(&mut operator, &format!("SELECT pg_terminate_backend(pid) {OTHER_SESSIONS}"));
+    query_summary(&mut operator, &format!("SELECT pg_terminate_backend(pid) {FROM_OTHER_SESSIONS_SQL}"));
     wait_for_active(&mut operator, 0);
 }
 
@@ -116,7 +116,7 @@ fn a_timeout_interrupts_a_scan_of_dead_rows() {
 
 /// Runs `before` in one transaction, and then `sql` in another session, where it must block. The first transaction then
 /// runs `after`. Returns the result of `sql`.
-fn result_after_blocking(port: u16, before: &str, sql: &str, after: &str) -> String {
+fn result_after_lock_wait(port: u16, before: &str, sql: &str, after: &str) -> String {
     let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::open_session(port));
     assert_eq!(query_summary(&mut holder, &format!("BEGIN; {before}")), "");
     send_query(&mut waiter, sql);
@@ -137,7 +137,7 @@ fn a_migration_does_not_deadlock_with_the_users_of_a_view() {
         ("DROP VIEW v", "SELECT (SELECT n FROM v FOR UPDATE)"),
         ("LOCK t", "SELECT v.n FROM t, v"),
     ] {
-        assert_eq!(result_after_blocking(server.port, before, sql, &migrate), "1", "{sql}");
+        assert_eq!(result_after_lock_wait(server.port, before, sql, &migrate), "1", "{sql}");
     }
 }
 
@@ -145,7 +145,7 @@ fn a_migration_does_not_deadlock_with_the_users_of_a_view() {
 fn a_query_that_waited_for_the_first_refresh_sees_its_rows() {
     let server = start("first-refresh", &[]);
     server.psql("CREATE MATERIALIZED VIEW m AS SELECT 1 WITH NO DATA");
-    assert_eq!(result_after_blocking(server.port, "REFRESH MATERIALIZED VIEW m", "TABLE m", ""), "1");
+    assert_eq!(result_after_lock_wait(server.port, "REFRESH MATERIALIZED VIEW m", "TABLE m", ""), "1");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn a_refresh_that_waited_for_ddl_uses_the_new_definition() {
     let server = start("refresh-replans", &[]);
     server.psql("CREATE VIEW v AS SELECT 1; CREATE MATERIALIZED VIEW m AS TABLE v");
     let replace = "CREATE OR REPLACE VIEW v AS SELECT 2";
-    assert_eq!(result_after_blocking(server.port, replace, "REFRESH MATERIALIZED VIEW m; TABLE m", ""), "2");
+    assert_eq!(result_after_lock_wait(server.port, replace, "REFRESH MATERIALIZED VIEW m; TABLE m", ""), "2");
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn a_grant_that_waited_for_create_index_preserves_relhasindex() {
     server.psql("CREATE TABLE t (n int)");
     let lock = "DO $$ BEGIN PERFORM FROM pg_class WHERE relname = 't' FOR UPDATE; END $$";
     assert_eq!(
-        result_after_blocking(server.port, lock, "GRANT SELECT ON t TO PUBLIC", "CREATE INDEX ON t (n)"),
+        result_after_lock_wait(server.port, lock, "GRANT SELECT ON t TO PUBLIC", "CREATE INDEX ON t (n)"),
         ""
     );
     assert_eq!(server.psql("SELECT relhasindex, relacl IS NULL FROM pg_class WHERE relname = 't'"), "t|f");

@@ -32,7 +32,7 @@ fn start(name: &str, arguments: &[&str]) -> Server {
 fn response_summary(answer: &[Message]) -> String {
     let word = |message: &Message| match message.kind {
         b'D' => message.row_values().first()?.map(|value| value.escape_ascii().to_string()),
-        b'E' => message.field(b'C'),
+        b'E' => message.error_field(b'C'),
         b's' => Some("s".into()),
         _ => None,
     };

@@ -5,7 +5,7 @@ use super::{query_summary, send_query, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 
 #[track_caller]
-fn check(client: &mut RawClient, steps: &[(&str, &str)]) {
+fn check_steps(client: &mut RawClient, steps: &[(&str, &str)]) {
     for (sql, expected) in steps {
         assert_eq!(query_summary(client, sql), *expected, "{sql}");
     }
@@ -36,7 +36,7 @@ fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
             query_summary(holder, &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}")) == "0"
         });
         let error = std::iter::from_fn(|| client.receive()).find(|message| message.kind == b'E');
-        assert_eq!(error.and_then(|error| error.field(b'C')).as_deref(), Some("25P04"), "{rest}");
+        assert_eq!(error.and_then(|error| error.error_field(b'C')).as_deref(), Some("25P04"), "{rest}");
     }
     assert_eq!(query_summary(holder, "SELECT count(*) FROM t"), "0");
 }
@@ -45,7 +45,7 @@ fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
 fn the_maintain_privilege_allows_only_maintenance() {
     let server = start("maintain", &[]);
     let client = &mut RawClient::open_session(server.port);
-    check(
+    check_steps(
         client,
         &[
             ("CREATE ROLE keeper; CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)", ""),
@@ -80,9 +80,9 @@ fn the_maintain_privilege_allows_only_maintenance() {
         "REFRESH MATERIALIZED VIEW m",
         "DO 'BEGIN LOCK t; END'",
     ];
-    check(client, &upkeep.map(|sql| (sql, "")));
-    check(client, &[("RESET ROLE; REVOKE ALL ON t, m FROM keeper; SET ROLE keeper", "")]);
-    check(client, &upkeep.map(|sql| (sql, "42501")));
+    check_steps(client, &upkeep.map(|sql| (sql, "")));
+    check_steps(client, &[("RESET ROLE; REVOKE ALL ON t, m FROM keeper; SET ROLE keeper", "")]);
+    check_steps(client, &upkeep.map(|sql| (sql, "42501")));
 }
 
 #[test]
@@ -103,13 +103,13 @@ fn role_memberships_support_options() {
         ("REVOKE team FROM ann; GRANT team TO ann", "", ""),
         ("GRANT team TO ann WITH INHERIT FALSE", "42501", ""),
     ] {
-        check(admin, &[(change, "")]);
+        check_steps(admin, &[(change, "")]);
         assert_eq!(
             [query_summary(member, "TABLE t"), query_summary(member, "SET ROLE team; RESET ROLE")],
             [read, set],
             "{change}"
         );
     }
-    check(member, &[("GRANT team TO ann WITH INHERIT TRUE", "42501")]);
-    check(admin, &[("DROP TABLE t; DROP ROLE team; SELECT count(*) FROM pg_shseclabel", "0")]);
+    check_steps(member, &[("GRANT team TO ann WITH INHERIT TRUE", "42501")]);
+    check_steps(admin, &[("DROP TABLE t; DROP ROLE team; SELECT count(*) FROM pg_shseclabel", "0")]);
 }

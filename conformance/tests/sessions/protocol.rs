@@ -148,8 +148,11 @@ fn errors_report_the_routine_names_that_drivers_expect() {
         ("INSERT INTO t SELECT ''::text", "transformAssignedExpr"),
     ] {
         let error = client.query(sql).remove(0);
-        assert_eq!(error.field(b'R').as_deref(), Some(routine));
-        assert!(error.field(b'F').is_some_and(|file| file.ends_with(".rs")) && error.field(b'L').is_some());
+        assert_eq!(error.error_field(b'R').as_deref(), Some(routine));
+        assert!(
+            error.error_field(b'F').is_some_and(|file| file.ends_with(".rs"))
+                && error.error_field(b'L').is_some()
+        );
     }
 }
 
@@ -196,11 +199,11 @@ fn function_call_messages_work_and_invalid_ones_are_rejected() {
         assert!(client.send(b'F', &[b"\0\0\x03\x67\0\0", arguments, b"\0\0"].concat()));
         client.read_until_ready().remove(0)
     };
-    assert_eq!(call(b"\0\0").field(b'C').as_deref(), Some("08P01"));
+    assert_eq!(call(b"\0\0").error_field(b'C').as_deref(), Some("08P01"));
     assert_eq!(call(b"\0\x01\0\0\0\x02ab").body, b"\0\0\0\x02AB");
     assert_eq!(call(b"\0\x01\xff\xff\xff\xff").body, b"\xff\xff\xff\xff");
     assert!(client.send(b'F', b"\0\0\x03\x67\0\0\0\x01\x7f\0\0\0"));
-    assert_eq!(client.read_until_closed()[0].field(b'C').as_deref(), Some("08P01"));
+    assert_eq!(client.read_until_closed()[0].error_field(b'C').as_deref(), Some("08P01"));
 }
 
 fn encode_pipeline(statements: &[&str]) -> Vec<u8> {

@@ -21,7 +21,7 @@ fn run(client: &mut RawClient, sql: &str) {
 
 /// Returns whether `write` has a serialization conflict with `read`, and asserts that the outcome is the same in either
 /// order. Accesses to the table `other` add the opposite dependency, which turns a conflict into a cycle.
-fn conflicts([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> bool {
+fn write_conflicts_with_read([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> bool {
     let outcomes = [true, false].map(|reads_first| {
         run(writer, "VACUUM t");
         run(reader, &format!("{BEGIN_SQL}; INSERT INTO other VALUES (1)"));
@@ -63,7 +63,11 @@ fn index_searches_conflict_with_writes_of_matching_rows() {
                 ("UPDATE t SET a = 10 WHERE a = 990", true),
                 ("INSERT INTO t VALUES (12)", false),
             ] {
-                assert_eq!(conflicts(pair, &read, write), expected, "{index}: {read} and {write}");
+                assert_eq!(
+                    write_conflicts_with_read(pair, &read, write),
+                    expected,
+                    "{index}: {read} and {write}"
+                );
             }
         }
     }
@@ -86,13 +90,13 @@ fn other_kinds_of_read_conflict_with_writes() {
         &format!("{FORCE_BITMAP_SCAN_SQL} SELECT FROM t WHERE a > 4000"),
         &format!("{FORCE_INDEX_SCAN_SQL} SELECT a FROM t ORDER BY v <-> '[0]' LIMIT 1"),
     ] {
-        assert!(conflicts(pair, read, "INSERT INTO t VALUES (5000, 0, '[0]')"), "{read}");
-        assert!(conflicts(pair, read, &format!("COPY t FROM '{file}'")), "{read}");
+        assert!(write_conflicts_with_read(pair, read, "INSERT INTO t VALUES (5000, 0, '[0]')"), "{read}");
+        assert!(write_conflicts_with_read(pair, read, &format!("COPY t FROM '{file}'")), "{read}");
     }
     let by_place = format!("{FORCE_INDEX_SCAN_SQL} SELECT b FROM t WHERE ctid = '(0,1)'");
-    assert!(conflicts(pair, &by_place, "UPDATE t SET b = 1 WHERE a = 2"));
-    assert!(!conflicts(pair, &by_place, "UPDATE t SET b = 1 WHERE a = 4"));
-    assert!(!conflicts(pair, "ANALYZE t", "DELETE FROM t"));
+    assert!(write_conflicts_with_read(pair, &by_place, "UPDATE t SET b = 1 WHERE a = 2"));
+    assert!(!write_conflicts_with_read(pair, &by_place, "UPDATE t SET b = 1 WHERE a = 4"));
+    assert!(!write_conflicts_with_read(pair, "ANALYZE t", "DELETE FROM t"));
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn crash_and_restart(server: Server) -> Server {
 }
 
 #[track_caller]
-fn check(server: &Server, steps: &[(&str, &str)]) {
+fn check_steps(server: &Server, steps: &[(&str, &str)]) {
     let client = &mut RawClient::open_session(server.port);
     for (sql, expected) in steps {
         assert_eq!(query_summary(client, sql), *expected, "{sql}");
@@ -35,9 +35,9 @@ fn changes_and_locks_survive_crashes() {
     );
     let mut open = RawClient::open_session(server.port);
     query_summary(&mut open, "BEGIN; DELETE FROM t WHERE a = 3");
-    check(&server, &[("COMMIT PREPARED 'done'", ""), ("ROLLBACK PREPARED 'undone'", "")]);
+    check_steps(&server, &[("COMMIT PREPARED 'done'", ""), ("ROLLBACK PREPARED 'undone'", "")]);
     for _ in 0..3 {
-        check(
+        check_steps(
             &server,
             &[
                 ("SELECT gid FROM pg_prepared_xacts", "kept skew"),
@@ -58,12 +58,12 @@ fn changes_and_locks_survive_crashes() {
         ("SELECT b FROM t WHERE a <= 4 ORDER BY a FOR UPDATE NOWAIT", "1 3 0 0"),
         ("TABLE made; TABLE child; TABLE y; TABLE pg_prepared_xacts; TABLE doomed", "7 2 42P01"),
     ];
-    check(
+    check_steps(
         &server,
         &[("TABLE made", "42P01"), ("COMMIT PREPARED 'kept'", ""), ("ROLLBACK PREPARED 'skew'", "")],
     );
-    check(&server, &outcome);
-    check(&crash_and_restart(server), &outcome);
+    check_steps(&server, &outcome);
+    check_steps(&crash_and_restart(server), &outcome);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn invalid_two_phase_commands_are_rejected() {
     let prepared =
         server.psql_command().args(["-qd", "elsewhere", "-c", "BEGIN; PREPARE TRANSACTION 'e'"]).status();
     assert!(prepared.expect("psql runs").success());
-    check(
+    check_steps(
         &server,
         &[
             (

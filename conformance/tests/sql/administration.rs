@@ -17,7 +17,7 @@ fn assert_fails_with(server: &Server, sql: &str, words: &str) {
 }
 
 #[track_caller]
-fn wait_for(server: &Server, sql: &str, expect: &str) {
+fn wait_for_result(server: &Server, sql: &str, expect: &str) {
     let begun = Instant::now();
     while server.psql(sql) != expect {
         assert!(begun.elapsed() < Duration::from_secs(90), "{sql}: {}", server.psql(sql));
@@ -180,7 +180,7 @@ fn jobs_run_as_their_roles_and_belong_to_them() {
     let runs = "SELECT DISTINCT ON (jobid) jobid, status, return_message FROM cron.job_run_details ORDER BY jobid, runid";
     let expect = "1|succeeded|VACUUM\n2|running|\n3|failed|ERROR:  relation \"t\" does not exist\n\
                   5|failed|ERROR:  permission denied for table t";
-    wait_for(&server, runs, expect);
+    wait_for_result(&server, runs, expect);
     assert_eq!(
         server.psql("SET ROLE ann; SELECT jobid FROM cron.job UNION SELECT jobid FROM cron.job_run_details"),
         "5"
@@ -196,8 +196,8 @@ fn jobs_run_as_their_roles_and_belong_to_them() {
         assert_fails_with(&server, &format!("SET ROLE ann; {sql}"), words);
     }
     server.psql("SELECT cron.unschedule(2), cron.unschedule('away'), cron.alter_job(4, active => true)");
-    wait_for(&server, "SELECT status FROM cron.job_run_details WHERE jobid = 2", "failed");
-    wait_for(&server, "SELECT min(return_message) FROM cron.job_run_details WHERE jobid = 4", "1 row");
+    wait_for_result(&server, "SELECT status FROM cron.job_run_details WHERE jobid = 2", "failed");
+    wait_for_result(&server, "SELECT min(return_message) FROM cron.job_run_details WHERE jobid = 4", "1 row");
     assert!(dump(&server).contains("1\t1 second\tVACUUM t\tlocalhost"));
 }
 
@@ -214,7 +214,7 @@ fn a_new_writer_skips_scheduled_runs_that_are_long_overdue() {
     );
     let settings = ["-cshared_preload_libraries=pg_cron", "-ccron.max_running_jobs=1"];
     let server = Server::start_with(&server.kill(), unused_port(), &settings);
-    wait_for(&server, "SELECT max(jobid) FROM cron.job_run_details", "2");
+    wait_for_result(&server, "SELECT max(jobid) FROM cron.job_run_details", "2");
     assert_eq!(server.psql("SELECT min(jobid) FROM cron.job_run_details"), "2");
 }
 

@@ -1,6 +1,6 @@
 //! Tests that a role or schema is never dropped while an open transaction creates a dependency on it.
 
-use crate::isolation::ExpectedOutcome::{Blocks, Ends};
+use crate::isolation::ExpectedOutcome::{Blocks, FinishesWith};
 use crate::isolation::run_scenario;
 use redoubt_conformance::{Server, scratch_dir};
 
@@ -23,10 +23,10 @@ fn when_a_drop_races_with_a_new_dependency_the_later_one_fails() {
         ),
     ] {
         let steps = [
-            (0, "BEGIN", Ends(""), None),
-            (0, first, Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, first, FinishesWith(""), None),
             (1, second, Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, outcome))),
+            (0, "COMMIT", FinishesWith(""), Some((1, outcome))),
         ];
         run_scenario(first, &server, SETUP_SQL, &steps);
     }

@@ -1,6 +1,6 @@
 //! Tests MERGE with NOT MATCHED BY SOURCE on rows that another transaction has changed.
 
-use crate::isolation::ExpectedOutcome::{Blocks, Ends};
+use crate::isolation::ExpectedOutcome::{Blocks, FinishesWith};
 use crate::isolation::run_scenario;
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
@@ -23,9 +23,9 @@ fn the_newest_row_version_determines_the_merge_clause() {
             ("BEGIN; DELETE FROM t", "1||0"),
         ] {
             let steps = [
-                (0, change, Ends(""), None),
+                (0, change, FinishesWith(""), None),
                 (1, MERGE_SQL, Blocks, None),
-                (0, "COMMIT", Ends(""), Some((1, returned))),
+                (0, "COMMIT", FinishesWith(""), Some((1, returned))),
             ];
             run_scenario(change, &server, &setup, &steps);
         }

@@ -5,7 +5,7 @@
 use redoubt_conformance::generators::{self, OLD_DIRECTORIES, REDOUBT_SETTINGS, Servers};
 use redoubt_conformance::{
     ComparisonTally, Suite, TestServer, old_directory, readable_copy, redoubt_binary, scratch_dir,
-    unused_port, unused_ports,
+    unused_port, unused_port_range,
 };
 
 const SEED: u64 = 7;
@@ -38,7 +38,7 @@ fn types() {
 #[test]
 fn changes() {
     let Some(mut pair) = ServerPair::for_major(15) else { return };
-    let tally = pair.check("changes", 1, None);
+    let tally = pair.check_generator("changes", 1, None);
     // A step that PostgreSQL rejects is skipped, so without this check a mistake in a template would go unnoticed.
     let kinds = "added column, dropped column, dropped policy, dropped trigger, generated column, index, long values, policy, \
         replaced column, retyped column, storage, strict policy, subscriber, trigger, update, upkeep, wider integer";
@@ -95,7 +95,7 @@ fn generated_sessions_survive_switchovers() {
     let Some(mut pair) = ServerPair::for_major(15) else { return };
     for (name, divisor, interval) in [("sessions", 2, 25), ("protocol", 10, 40), ("queries", 10, 40)] {
         pair.switchover_interval = Some(interval);
-        pair.check(name, divisor, None);
+        pair.check_generator(name, divisor, None);
     }
 }
 
@@ -110,7 +110,7 @@ fn a_sample_of_generated_scripts_matches_postgresql() {
 fn a_sample_of_each_generator_matches_on_18() {
     let Some(mut pair) = ServerPair::for_major(18) else { return };
     for generator in generators::ALL_GENERATORS {
-        pair.check(generator.name, 5, None);
+        pair.check_generator(generator.name, 5, None);
     }
 }
 
@@ -118,7 +118,7 @@ fn a_sample_of_each_generator_matches_on_18() {
 fn a_sample_of_three_generators_matches_on_18() {
     let Some(mut pair) = ServerPair::for_major(18) else { return };
     for name in ["queries", "types", "changes"] {
-        pair.check(name, 10, None);
+        pair.check_generator(name, 10, None);
     }
 }
 
@@ -126,7 +126,7 @@ fn a_sample_of_three_generators_matches_on_18() {
 fn old_directories_accept_every_kind_of_write() {
     let Some(mut pair) = ServerPair::for_major(15) else { return };
     for directory in OLD_DIRECTORIES {
-        let tally = pair.check("changes", 10, Some(directory));
+        let tally = pair.check_generator("changes", 10, Some(directory));
         assert!(
             tally.ageing_counts["other write"] > 20 && tally.ageing_counts["rebuild"] > 0,
             "{directory}: {:?}",
@@ -138,7 +138,9 @@ fn old_directories_accept_every_kind_of_write() {
 #[test]
 fn a_reader_and_a_standby_give_the_same_results_as_the_writer() {
     let Some(pair) = ServerPair::for_major(15) else { return };
-    let counts = ServerPair { has_replicas: true, ..pair }.check("partitions", 20, None).replica_match_counts;
+    let counts = ServerPair { has_replicas: true, ..pair }
+        .check_generator("partitions", 20, None)
+        .replica_match_counts;
     for kind in [
         "beside an open transaction",
         "beside a prepared transaction",
@@ -158,13 +160,17 @@ fn a_sample_of_each_generator_matches_on_replicas() {
     let Some(mut pair) = ServerPair::for_major(15) else { return };
     pair.has_replicas = true;
     for generator in generators::ALL_GENERATORS {
-        assert!(!pair.check(generator.name, 10, None).replica_match_counts.is_empty(), "{}", generator.name);
+        assert!(
+            !pair.check_generator(generator.name, 10, None).replica_match_counts.is_empty(),
+            "{}",
+            generator.name
+        );
     }
 }
 
 fn check_generator(name: &str) {
     if let Some(mut pair) = ServerPair::for_major(15) {
-        pair.check(name, 1, None);
+        pair.check_generator(name, 1, None);
     }
 }
 
@@ -173,7 +179,7 @@ fn check_generator(name: &str) {
 fn check_scripts(name: &str, divisor: usize, expected: &[&str]) {
     const SYNTAX_ERROR: &str = "42601";
     let Some(mut pair) = ServerPair::for_major(15) else { return };
-    let events = pair.check(name, divisor, None).event_counts;
+    let events = pair.check_generator(name, divisor, None).event_counts;
     assert!(expected.iter().all(|event| events.contains_key(*event)), "{name}: {events:?}");
     assert!(!events.contains_key(SYNTAX_ERROR), "{name}: {events:?}");
 }
@@ -197,7 +203,7 @@ impl ServerPair {
             &suite,
             redoubt_binary(),
             home.join("redoubt"),
-            unused_ports(TestServer::PORT_COUNT_WITH_READER),
+            unused_port_range(TestServer::PORT_COUNT_WITH_READER),
         );
         redoubt.settings = REDOUBT_SETTINGS;
         Some(ServerPair { suite, postgres, redoubt, has_replicas: false, switchover_interval: None })
@@ -205,7 +211,7 @@ impl ServerPair {
 
     /// Runs `1 / divisor` of the usual number of cases of the generator `name`, in a new data directory or in one from
     /// an earlier release.
-    fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> ComparisonTally {
+    fn check_generator(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> ComparisonTally {
         let ServerPair { suite, postgres, redoubt, has_replicas, switchover_interval } = self;
         postgres.start_fresh().expect("PostgreSQL starts");
         let switchovers = switchover_interval
@@ -233,9 +239,12 @@ impl ServerPair {
         let different: Vec<String> =
             tally.differences.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
         assert!(different.is_empty(), "{name}: {}\n{}", different.join("\n"), redoubt.log_tail(40));
-        assert!(tally.total() >= generator.default_cases / divisor, "{tally:?}");
+        assert!(tally.total_comparisons() >= generator.default_cases / divisor, "{tally:?}");
         // Statements that fail on both servers would prove nothing.
-        assert!(tally.same_count > (tally.total() - tally.different_order_count) * 3 / 4, "{tally:?}");
+        assert!(
+            tally.same_count > (tally.total_comparisons() - tally.different_order_count) * 3 / 4,
+            "{tally:?}"
+        );
         assert!(tally.different_order_count <= generator.default_cases / 2, "{tally:?}");
         // A comparison is skipped when, for example, a replica hangs until the statement's timeout.
         let unanswered = tally.replica_match_counts.get("not compared").copied().unwrap_or(0);

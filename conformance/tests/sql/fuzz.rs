@@ -172,7 +172,7 @@ fn sql() {
 
 /// Fuzzes PL/pgSQL function bodies. They are compiled, but never run.
 #[test]
-fn plpgsql() {
+fn fuzz_plpgsql_bodies() {
     let head = b"CREATE OR REPLACE FUNCTION f(n int) RETURNS SETOF int LANGUAGE plpgsql AS $body$";
     Fuzzer::run("fuzz-plpgsql", |fuzzer| {
         for sample in include_str!("../../fuzz/plpgsql.txt").lines() {

@@ -53,8 +53,8 @@ fn many_parts_and_many_namespaces_take_no_quadratic_time() {
 
 #[test]
 fn large_geometry_stays_within_the_memory_limit() {
-    const LIMIT_KB: u64 = 300_000;
-    let settings = [&format!("-credoubt.memory_limit={LIMIT_KB}"), "-cshared_buffers=32MB"];
+    const MEMORY_LIMIT_KB: u64 = 300_000;
+    let settings = [&format!("-credoubt.memory_limit={MEMORY_LIMIT_KB}"), "-cshared_buffers=32MB"];
     let server = Server::start_with(&scratch_dir("shapes").join("data"), unused_port(), &settings);
     server.psql("CREATE EXTENSION postgis");
     for (call, expected) in [
@@ -76,6 +76,6 @@ fn large_geometry_stays_within_the_memory_limit() {
         let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
         // The peak includes the pages of the executable itself.
-        assert!(peak.and_then(|kb| kb.parse::<u64>().ok()).expect("its peak") < 2 * LIMIT_KB, "{call}: {status}");
+        assert!(peak.and_then(|kb| kb.parse::<u64>().ok()).expect("its peak") < 2 * MEMORY_LIMIT_KB, "{call}: {status}");
     }
 }

@@ -64,8 +64,10 @@ impl Session {
     fn notices(&mut self, sql: &str) -> String {
         let answer = self.query_ok(sql);
         let notices = answer.iter().filter(|message| message.kind == b'N');
-        Vec::from_iter(notices.flat_map(|notice| notice.field(b'M').into_iter().chain(notice.field(b'D'))))
-            .join("\n")
+        Vec::from_iter(
+            notices.flat_map(|notice| notice.error_field(b'M').into_iter().chain(notice.error_field(b'D'))),
+        )
+        .join("\n")
     }
 
     /// Checks that the hints produce a plan containing `expected` in order, and do not change the rows. Returns the
@@ -465,7 +467,7 @@ fn on_18_the_hint_table_has_query_identifiers() {
 }
 
 #[test]
-fn geqo_is_on_and_a_trailing_escape_is_an_index_probe() {
+fn geqo_defaults_to_on_and_like_with_a_trailing_escape_can_use_an_index() {
     let mut session = Session::start_without_extension("defaults", &[]);
     session.rows("SET geqo = off");
     session.rows("DISCARD ALL");

@@ -6,7 +6,7 @@
 
 mod runner;
 
-use ExpectedOutcome::{Blocks, Ends};
+use ExpectedOutcome::{Blocks, FinishesWith};
 use redoubt_conformance::{Server, scratch_dir};
 use runner::Session;
 pub(crate) use runner::{ExpectedOutcome, run_scenario};
@@ -29,11 +29,11 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = balance - 50 WHERE id = 1", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = balance - 50 WHERE id = 1", FinishesWith(""), None),
             (1, "UPDATE account SET balance = balance + 7 WHERE id = 1 RETURNING balance", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, "57"))),
-            (0, "SELECT balance FROM account WHERE id = 1", Ends("57"), None),
+            (0, "COMMIT", FinishesWith(""), Some((1, "57"))),
+            (0, "SELECT balance FROM account WHERE id = 1", FinishesWith("57"), None),
         ],
     );
     run_scenario(
@@ -41,11 +41,11 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = balance - 50 WHERE id = 1", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = balance - 50 WHERE id = 1", FinishesWith(""), None),
             (1, "UPDATE account SET owner = 'rich' WHERE balance >= 100 RETURNING id", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, "2 3"))),
-            (0, "SELECT owner FROM account ORDER BY id", Ends("ann rich rich"), None),
+            (0, "COMMIT", FinishesWith(""), Some((1, "2 3"))),
+            (0, "SELECT owner FROM account ORDER BY id", FinishesWith("ann rich rich"), None),
         ],
     );
     run_scenario(
@@ -53,10 +53,10 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = 0", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 0", FinishesWith(""), None),
             (1, "DELETE FROM account WHERE balance > 100 RETURNING id", Blocks, None),
-            (0, "ROLLBACK", Ends(""), Some((1, "2 3"))),
+            (0, "ROLLBACK", FinishesWith(""), Some((1, "2 3"))),
         ],
     );
     run_scenario(
@@ -64,10 +64,10 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "DELETE FROM account WHERE id = 2", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "DELETE FROM account WHERE id = 2", FinishesWith(""), None),
             (1, "UPDATE account SET balance = balance + 1 RETURNING id", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, "1 3"))),
+            (0, "COMMIT", FinishesWith(""), Some((1, "1 3"))),
         ],
     );
     run_scenario(
@@ -75,8 +75,8 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = balance + 1000 WHERE id IN (1, 2)", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = balance + 1000 WHERE id IN (1, 2)", FinishesWith(""), None),
             (
                 1,
                 "UPDATE account a SET balance = a.balance + b.balance FROM account b \
@@ -84,7 +84,7 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
                 Blocks,
                 None,
             ),
-            (0, "COMMIT", Ends(""), Some((1, "1300|200"))),
+            (0, "COMMIT", FinishesWith(""), Some((1, "1300|200"))),
         ],
     );
     run_scenario(
@@ -92,8 +92,8 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = 250 WHERE id = 1", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 250 WHERE id = 1", FinishesWith(""), None),
             (
                 1,
                 "DELETE FROM account a WHERE a.id = 1 AND \
@@ -101,7 +101,7 @@ fn read_committed_uses_the_newest_version_that_still_qualifies() {
                 Blocks,
                 None,
             ),
-            (0, "COMMIT", Ends(""), Some((1, ""))),
+            (0, "COMMIT", FinishesWith(""), Some((1, ""))),
         ],
     );
 }
@@ -114,8 +114,13 @@ fn read_committed_rechecks_all_conditions_on_the_newest_version() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = 1 WHERE ctid = '(0,1)' RETURNING ctid", Ends("(0,4)"), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (
+                0,
+                "UPDATE account SET balance = 1 WHERE ctid = '(0,1)' RETURNING ctid",
+                FinishesWith("(0,4)"),
+                None,
+            ),
             (1, "UPDATE account SET balance = 2 WHERE ctid = '(0,1)' RETURNING id", Blocks, None),
             (
                 2,
@@ -123,8 +128,8 @@ fn read_committed_rechecks_all_conditions_on_the_newest_version() {
                 Blocks,
                 None,
             ),
-            (0, "COMMIT", Ends(""), Some((1, ""))),
-            (0, "SELECT", Ends(""), Some((2, "1"))),
+            (0, "COMMIT", FinishesWith(""), Some((1, ""))),
+            (0, "SELECT", FinishesWith(""), Some((2, "1"))),
         ],
     );
     const RECHECK_SETUP_SQL: &str = "DROP TABLE IF EXISTS account CASCADE; CREATE TABLE account (id int, balance int); \
@@ -148,11 +153,11 @@ fn read_committed_rechecks_all_conditions_on_the_newest_version() {
             &server,
             RECHECK_SETUP_SQL,
             &[
-                (0, "BEGIN", Ends(""), None),
-                (0, "UPDATE account SET balance = 50 WHERE id = 1", Ends(""), None),
+                (0, "BEGIN", FinishesWith(""), None),
+                (0, "UPDATE account SET balance = 50 WHERE id = 1", FinishesWith(""), None),
                 (1, change, Blocks, None),
-                (0, "COMMIT", Ends(""), Some((1, error))),
-                (0, "SELECT balance FROM account ORDER BY id", Ends("50 200"), None),
+                (0, "COMMIT", FinishesWith(""), Some((1, error))),
+                (0, "SELECT balance FROM account ORDER BY id", FinishesWith("50 200"), None),
             ],
         );
     }
@@ -166,10 +171,10 @@ fn row_locks_wait_skip_or_fail() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 1 WHERE id = 1", FinishesWith(""), None),
             (1, "SELECT id, balance FROM account WHERE id < 3 ORDER BY id FOR UPDATE", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, "1|1 2|200"))),
+            (0, "COMMIT", FinishesWith(""), Some((1, "1|1 2|200"))),
         ],
     );
     run_scenario(
@@ -177,10 +182,10 @@ fn row_locks_wait_skip_or_fail() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 1 WHERE id = 1", FinishesWith(""), None),
             (1, "SELECT id FROM account WHERE balance >= 100 ORDER BY id FOR SHARE", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, "2 3"))),
+            (0, "COMMIT", FinishesWith(""), Some((1, "2 3"))),
         ],
     );
     run_scenario(
@@ -188,18 +193,18 @@ fn row_locks_wait_skip_or_fail() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "SELECT id FROM account WHERE id = 2 FOR UPDATE", Ends("2"), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "SELECT id FROM account WHERE id = 2 FOR UPDATE", FinishesWith("2"), None),
             (
                 1,
                 "SELECT id FROM account ORDER BY id FOR UPDATE NOWAIT",
-                Ends("55P03: could not obtain lock on row in relation \"account\""),
+                FinishesWith("55P03: could not obtain lock on row in relation \"account\""),
                 None,
             ),
-            (1, "SELECT id FROM account ORDER BY id FOR UPDATE SKIP LOCKED", Ends("1 3"), None),
-            (1, "SELECT id FROM account ORDER BY id", Ends("1 2 3"), None),
-            (0, "COMMIT", Ends(""), None),
-            (1, "SELECT id FROM account ORDER BY id FOR UPDATE SKIP LOCKED", Ends("1 2 3"), None),
+            (1, "SELECT id FROM account ORDER BY id FOR UPDATE SKIP LOCKED", FinishesWith("1 3"), None),
+            (1, "SELECT id FROM account ORDER BY id", FinishesWith("1 2 3"), None),
+            (0, "COMMIT", FinishesWith(""), None),
+            (1, "SELECT id FROM account ORDER BY id FOR UPDATE SKIP LOCKED", FinishesWith("1 2 3"), None),
         ],
     );
     run_scenario(
@@ -207,22 +212,22 @@ fn row_locks_wait_skip_or_fail() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "SELECT id FROM account WHERE id = 1 FOR SHARE", Ends("1"), None),
-            (1, "SELECT id FROM account WHERE id = 1 FOR SHARE NOWAIT", Ends("1"), None),
-            (1, "SELECT id FROM account WHERE id = 1 FOR KEY SHARE NOWAIT", Ends("1"), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "SELECT id FROM account WHERE id = 1 FOR SHARE", FinishesWith("1"), None),
+            (1, "SELECT id FROM account WHERE id = 1 FOR SHARE NOWAIT", FinishesWith("1"), None),
+            (1, "SELECT id FROM account WHERE id = 1 FOR KEY SHARE NOWAIT", FinishesWith("1"), None),
             (
                 1,
                 "SELECT id FROM account WHERE id = 1 FOR NO KEY UPDATE NOWAIT",
-                Ends("55P03: could not obtain lock on row in relation \"account\""),
+                FinishesWith("55P03: could not obtain lock on row in relation \"account\""),
                 None,
             ),
-            (0, "ROLLBACK", Ends(""), None),
-            (0, "BEGIN", Ends(""), None),
-            (0, "SELECT id FROM account WHERE id = 1 FOR NO KEY UPDATE", Ends("1"), None),
-            (1, "SELECT id FROM account WHERE id = 1 FOR KEY SHARE NOWAIT", Ends("1"), None),
+            (0, "ROLLBACK", FinishesWith(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "SELECT id FROM account WHERE id = 1 FOR NO KEY UPDATE", FinishesWith("1"), None),
+            (1, "SELECT id FROM account WHERE id = 1 FOR KEY SHARE NOWAIT", FinishesWith("1"), None),
             (1, "UPDATE account SET balance = 5 WHERE id = 1", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, ""))),
+            (0, "COMMIT", FinishesWith(""), Some((1, ""))),
         ],
     );
 }
@@ -235,14 +240,14 @@ fn repeatable_read_fails_on_rows_changed_after_its_snapshot() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
-            (0, "SELECT sum(balance) FROM account", Ends("600"), None),
-            (1, "UPDATE account SET balance = 0 WHERE id = 1", Ends(""), None),
-            (0, "SELECT sum(balance) FROM account", Ends("600"), None),
-            (0, "UPDATE account SET balance = 9 WHERE id = 2", Ends(""), None),
-            (0, "UPDATE account SET balance = 9 WHERE id = 1", Ends(CONCURRENT_UPDATE_ERROR), None),
-            (0, "ROLLBACK", Ends(""), None),
-            (0, "SELECT balance FROM account ORDER BY id", Ends("0 200 300"), None),
+            (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", FinishesWith(""), None),
+            (0, "SELECT sum(balance) FROM account", FinishesWith("600"), None),
+            (1, "UPDATE account SET balance = 0 WHERE id = 1", FinishesWith(""), None),
+            (0, "SELECT sum(balance) FROM account", FinishesWith("600"), None),
+            (0, "UPDATE account SET balance = 9 WHERE id = 2", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 9 WHERE id = 1", FinishesWith(CONCURRENT_UPDATE_ERROR), None),
+            (0, "ROLLBACK", FinishesWith(""), None),
+            (0, "SELECT balance FROM account ORDER BY id", FinishesWith("0 200 300"), None),
         ],
     );
     run_scenario(
@@ -250,12 +255,12 @@ fn repeatable_read_fails_on_rows_changed_after_its_snapshot() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
-            (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 1 WHERE id = 1", FinishesWith(""), None),
+            (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", FinishesWith(""), None),
             (1, "DELETE FROM account WHERE id = 1", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, CONCURRENT_UPDATE_ERROR))),
-            (1, "ROLLBACK", Ends(""), None),
+            (0, "COMMIT", FinishesWith(""), Some((1, CONCURRENT_UPDATE_ERROR))),
+            (1, "ROLLBACK", FinishesWith(""), None),
         ],
     );
     run_scenario(
@@ -263,12 +268,12 @@ fn repeatable_read_fails_on_rows_changed_after_its_snapshot() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(""), None),
-            (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 1 WHERE id = 1", FinishesWith(""), None),
+            (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", FinishesWith(""), None),
             (1, "UPDATE account SET balance = balance + 1 WHERE id = 1 RETURNING balance", Blocks, None),
-            (0, "ROLLBACK", Ends(""), Some((1, "101"))),
-            (1, "COMMIT", Ends(""), None),
+            (0, "ROLLBACK", FinishesWith(""), Some((1, "101"))),
+            (1, "COMMIT", FinishesWith(""), None),
         ],
     );
     run_scenario(
@@ -276,16 +281,16 @@ fn repeatable_read_fails_on_rows_changed_after_its_snapshot() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
-            (0, "SELECT count(*) FROM account", Ends("3"), None),
-            (1, "DELETE FROM account WHERE id = 1", Ends(""), None),
-            (0, "UPDATE account SET balance = 1 WHERE id = 1", Ends(CONCURRENT_DELETE_ERROR), None),
-            (0, "ROLLBACK", Ends(""), None),
-            (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
-            (0, "SELECT count(*) FROM account", Ends("2"), None),
-            (1, "UPDATE account SET balance = 0 WHERE id = 2", Ends(""), None),
-            (0, "SELECT id FROM account WHERE id = 2 FOR SHARE", Ends(CONCURRENT_UPDATE_ERROR), None),
-            (0, "ROLLBACK", Ends(""), None),
+            (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", FinishesWith(""), None),
+            (0, "SELECT count(*) FROM account", FinishesWith("3"), None),
+            (1, "DELETE FROM account WHERE id = 1", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 1 WHERE id = 1", FinishesWith(CONCURRENT_DELETE_ERROR), None),
+            (0, "ROLLBACK", FinishesWith(""), None),
+            (0, "BEGIN ISOLATION LEVEL REPEATABLE READ", FinishesWith(""), None),
+            (0, "SELECT count(*) FROM account", FinishesWith("2"), None),
+            (1, "UPDATE account SET balance = 0 WHERE id = 2", FinishesWith(""), None),
+            (0, "SELECT id FROM account WHERE id = 2 FOR SHARE", FinishesWith(CONCURRENT_UPDATE_ERROR), None),
+            (0, "ROLLBACK", FinishesWith(""), None),
         ],
     );
 }
@@ -298,21 +303,21 @@ fn a_deadlock_aborts_one_of_its_transactions() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (1, "BEGIN", Ends(""), None),
-            (0, "SET LOCAL deadlock_timeout = '100s'", Ends(""), None),
-            (1, "SET LOCAL deadlock_timeout = '10ms'", Ends(""), None),
-            (0, "UPDATE account SET balance = 0 WHERE id = 1", Ends(""), None),
-            (1, "UPDATE account SET balance = 0 WHERE id = 2", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (1, "BEGIN", FinishesWith(""), None),
+            (0, "SET LOCAL deadlock_timeout = '100s'", FinishesWith(""), None),
+            (1, "SET LOCAL deadlock_timeout = '10ms'", FinishesWith(""), None),
+            (0, "UPDATE account SET balance = 0 WHERE id = 1", FinishesWith(""), None),
+            (1, "UPDATE account SET balance = 0 WHERE id = 2", FinishesWith(""), None),
             (0, "UPDATE account SET balance = 0 WHERE id = 2 RETURNING id", Blocks, None),
             (
                 1,
                 "UPDATE account SET balance = 0 WHERE id = 1",
-                Ends("40P01: deadlock detected"),
+                FinishesWith("40P01: deadlock detected"),
                 Some((0, "2")),
             ),
-            (0, "COMMIT", Ends(""), None),
-            (1, "ROLLBACK", Ends(""), None),
+            (0, "COMMIT", FinishesWith(""), None),
+            (1, "ROLLBACK", FinishesWith(""), None),
         ],
     );
 }
@@ -335,10 +340,10 @@ fn a_row_moved_to_another_partition_is_not_treated_as_deleted() {
             &server,
             SETUP_SQL,
             &[
-                (0, "BEGIN", Ends(""), None),
-                (0, "UPDATE parts SET a = 2", Ends(""), None),
+                (0, "BEGIN", FinishesWith(""), None),
+                (0, "UPDATE parts SET a = 2", FinishesWith(""), None),
                 (1, change, Blocks, None),
-                (0, "COMMIT", Ends(""), Some((1, MOVED_ROW_ERROR))),
+                (0, "COMMIT", FinishesWith(""), Some((1, MOVED_ROW_ERROR))),
             ],
         );
     }
@@ -347,10 +352,10 @@ fn a_row_moved_to_another_partition_is_not_treated_as_deleted() {
         &server,
         SETUP_SQL,
         &[
-            (0, "BEGIN", Ends(""), None),
-            (0, "UPDATE parts SET a = 2", Ends(""), None),
+            (0, "BEGIN", FinishesWith(""), None),
+            (0, "UPDATE parts SET a = 2", FinishesWith(""), None),
             (1, "DELETE FROM parts RETURNING b", Blocks, None),
-            (0, "ROLLBACK", Ends(""), Some((1, "x"))),
+            (0, "ROLLBACK", FinishesWith(""), Some((1, "x"))),
         ],
     );
     run_scenario(
@@ -358,11 +363,11 @@ fn a_row_moved_to_another_partition_is_not_treated_as_deleted() {
         &server,
         SETUP_SQL,
         &[
-            (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", Ends(""), None),
-            (1, "SELECT b FROM parts", Ends("x"), None),
-            (0, "UPDATE parts SET a = 2", Ends(""), None),
-            (1, "DELETE FROM parts", Ends(CONCURRENT_UPDATE_ERROR), None),
-            (1, "ROLLBACK", Ends(""), None),
+            (1, "BEGIN ISOLATION LEVEL REPEATABLE READ", FinishesWith(""), None),
+            (1, "SELECT b FROM parts", FinishesWith("x"), None),
+            (0, "UPDATE parts SET a = 2", FinishesWith(""), None),
+            (1, "DELETE FROM parts", FinishesWith(CONCURRENT_UPDATE_ERROR), None),
+            (1, "ROLLBACK", FinishesWith(""), None),
         ],
     );
 }
@@ -377,10 +382,15 @@ fn concurrent_drops_handle_an_object_that_depends_on_both() {
             &server,
             &format!("CREATE TABLE a (x int PRIMARY KEY); CREATE TABLE b (y int PRIMARY KEY); {dependent}"),
             &[
-                (0, "SET client_min_messages = error; BEGIN; DROP TABLE a CASCADE", Ends(""), None),
+                (0, "SET client_min_messages = error; BEGIN; DROP TABLE a CASCADE", FinishesWith(""), None),
                 (1, "SET client_min_messages = error; DROP TABLE b CASCADE", Blocks, None),
-                (0, "COMMIT", Ends(""), Some((1, ""))),
-                (0, "SELECT count(*) FROM pg_class WHERE relname IN ('a', 'b', 'v')", Ends("0"), None),
+                (0, "COMMIT", FinishesWith(""), Some((1, ""))),
+                (
+                    0,
+                    "SELECT count(*) FROM pg_class WHERE relname IN ('a', 'b', 'v')",
+                    FinishesWith("0"),
+                    None,
+                ),
             ],
         );
     }
@@ -396,11 +406,11 @@ fn a_deferred_check_waits_at_commit() {
             &server,
             "DROP TABLE IF EXISTS t; CREATE TABLE t (a int UNIQUE INITIALLY DEFERRED)",
             &[
-                (0, "BEGIN; INSERT INTO t VALUES (1)", Ends(""), None),
-                (1, "BEGIN; INSERT INTO t VALUES (1)", Ends(""), None),
+                (0, "BEGIN; INSERT INTO t VALUES (1)", FinishesWith(""), None),
+                (1, "BEGIN; INSERT INTO t VALUES (1)", FinishesWith(""), None),
                 (1, "COMMIT", Blocks, None),
-                (0, end, Ends(""), Some((1, outcome))),
-                (0, "SELECT count(*) FROM t", Ends("1"), None),
+                (0, end, FinishesWith(""), Some((1, outcome))),
+                (0, "SELECT count(*) FROM t", FinishesWith("1"), None),
             ],
         );
     }
@@ -433,13 +443,13 @@ fn two_concurrent_renames_both_apply_to_a_view() {
         &start_server("renamings"),
         "CREATE TABLE a (x int); CREATE TABLE b (y int); CREATE VIEW v AS SELECT x, y FROM a, b",
         &[
-            (0, "BEGIN; ALTER TABLE a RENAME TO c", Ends(""), None),
-            (1, "ALTER TABLE b RENAME TO d", Ends(""), None),
-            (0, "COMMIT; BEGIN; ALTER TABLE c ADD z int", Ends(""), None),
+            (0, "BEGIN; ALTER TABLE a RENAME TO c", FinishesWith(""), None),
+            (1, "ALTER TABLE b RENAME TO d", FinishesWith(""), None),
+            (0, "COMMIT; BEGIN; ALTER TABLE c ADD z int", FinishesWith(""), None),
             // Creating a definition locks the tables that it reads, so that it is bound to the columns that remain.
             (1, "CREATE FUNCTION f() RETURNS bool RETURN EXISTS (TABLE c)", Blocks, None),
-            (0, "COMMIT", Ends(""), Some((1, ""))),
-            (0, "SELECT count(*) FROM v", Ends("0"), None),
+            (0, "COMMIT", FinishesWith(""), Some((1, ""))),
+            (0, "SELECT count(*) FROM v", FinishesWith("0"), None),
         ],
     );
 }
@@ -449,16 +459,16 @@ fn cached_plans_and_cursors_see_changes_committed_in_the_meantime() {
     const LOOK_UP_SQL: &str =
         "BEGIN; DECLARE c CURSOR FOR SELECT to_regclass(name) FROM unnest('{u,u}'::text[]) name";
     let steps = [
-        (0, "SELECT * FROM t; SELECT * FROM t; SELECT * FROM t", Ends(""), None),
-        (1, "BEGIN; LOCK t; INSERT INTO t VALUES (1)", Ends(""), None),
+        (0, "SELECT * FROM t; SELECT * FROM t; SELECT * FROM t", FinishesWith(""), None),
+        (1, "BEGIN; LOCK t; INSERT INTO t VALUES (1)", FinishesWith(""), None),
         (0, "SELECT * FROM t", Blocks, None),
-        (1, "COMMIT", Ends(""), Some((0, "1"))),
-        (1, "BEGIN; ALTER TABLE t ADD b int DEFAULT 2", Ends(""), None),
+        (1, "COMMIT", FinishesWith(""), Some((0, "1"))),
+        (1, "BEGIN; ALTER TABLE t ADD b int DEFAULT 2", FinishesWith(""), None),
         (0, "SELECT * FROM t", Blocks, None),
-        (1, "COMMIT", Ends(""), Some((0, "1|2"))),
-        (0, LOOK_UP_SQL, Ends(""), None),
-        (1, "CREATE TABLE u ()", Ends(""), None),
-        (0, "FETCH c", Ends("u"), None),
+        (1, "COMMIT", FinishesWith(""), Some((0, "1|2"))),
+        (0, LOOK_UP_SQL, FinishesWith(""), None),
+        (1, "CREATE TABLE u ()", FinishesWith(""), None),
+        (0, "FETCH c", FinishesWith("u"), None),
     ];
     run_scenario(
         "a new lock, and an old snapshot",

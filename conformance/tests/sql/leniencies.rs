@@ -231,7 +231,7 @@ fn a_set_function_is_called_if_its_inlined_body_cannot_be_planned() {
 #[test]
 fn a_void_parameter_of_call_is_dropped_only_if_no_procedure_matches_with_it() {
     const VOID: u32 = 2278;
-    const INT4: u32 = 23;
+    const INT4_OID: u32 = 23;
     let server = Server::start(&scratch_dir("leniency").join("data"));
     server.psql(
         "CREATE FUNCTION area(int) RETURNS int LANGUAGE sql AS 'SELECT $1';
@@ -242,13 +242,14 @@ fn a_void_parameter_of_call_is_dropped_only_if_no_procedure_matches_with_it() {
     let mut parse_error = |strict: &str, name: &str| {
         client.query(&format!("SET redoubt.strict = {strict}"));
         let text = format!("\0CALL {name}($1, $2)\0");
-        let body = [text.as_bytes(), &2_u16.to_be_bytes(), &VOID.to_be_bytes(), &INT4.to_be_bytes()].concat();
+        let body =
+            [text.as_bytes(), &2_u16.to_be_bytes(), &VOID.to_be_bytes(), &INT4_OID.to_be_bytes()].concat();
         assert!(client.send(b'P', &body) && client.send(b'S', b""));
         client
             .read_until_ready()
             .iter()
             .find(|message| message.kind == b'E')
-            .and_then(|error| error.field(b'C'))
+            .and_then(|error| error.error_field(b'C'))
     };
     assert_eq!(parse_error("off", "area").as_deref(), Some("42883"));
     assert_eq!(parse_error("on", "takes_two"), None);

@@ -3,7 +3,9 @@
 mod pgaudit;
 mod wal2json;
 
-use redoubt_conformance::{Server, TestServer, copy_with_modules, report_skipped, scratch_dir, unused_port};
+use redoubt_conformance::{
+    Server, TestServer, copy_postgres_with_modules, report_skipped, scratch_dir, unused_port,
+};
 use std::fs::{self, File};
 use std::process::Command;
 
@@ -12,7 +14,7 @@ const SETTINGS: &[&str] =
 
 fn start_postgres() -> Option<TestServer> {
     let home = scratch_dir("modules");
-    let suite = copy_with_modules(&home)
+    let suite = copy_postgres_with_modules(&home)
         .inspect_err(|why| report_skipped("Debian's wal2json and pgaudit", why))
         .ok()?;
     let mut target = TestServer::postgres(&suite, &[], home.join("server"), unused_port());

@@ -64,7 +64,7 @@ fn check_suites(major: u32) {
         let run = regression.run_file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
         faults.extend(failure_reason(&run).filter(|_| files.contains(name)));
     }
-    let mut differences = regression.differences();
+    let mut differences = regression.regression_diffs();
     drop(regression);
     let specs = passing_tests(&suite, "specs");
     if !specs.is_empty() {
@@ -74,7 +74,7 @@ fn check_suites(major: u32) {
                 &isolation.run_spec(name).unwrap_or_else(|error| panic!("{name}: {error}")),
             ));
         }
-        differences.push_str(&isolation.differences());
+        differences.push_str(&isolation.regression_diffs());
     }
     let gone: Vec<&String> = files.iter().filter(|name| !scheduled.contains(name)).collect();
     assert!(gone.is_empty(), "listed, but not in the suite: {gone:?}");

@@ -1,7 +1,7 @@
 //! Tests the recheck of a row that is joined to a UNION ALL, and that another transaction changes while the statement
 //! waits for it.
 
-use crate::isolation::ExpectedOutcome::{Blocks, Ends};
+use crate::isolation::ExpectedOutcome::{Blocks, FinishesWith};
 use crate::isolation::run_scenario;
 use redoubt_conformance::{Server, scratch_dir};
 
@@ -60,12 +60,17 @@ fn a_changed_key_joins_to_its_new_matching_row() {
     let server = Server::start(&scratch_dir("rechecked-unions").join("data"));
     server.psql(CREATE_TABLES_SQL);
     for plan in PLAN_SETTINGS {
-        let mut steps = vec![(1, plan, Ends(""), None)];
+        let mut steps = vec![(1, plan, FinishesWith(""), None)];
         for &(statement, answer) in CASES.iter().chain(MULTIPLE_MATCH_CASES) {
             steps.extend([
-                (0, "DELETE FROM t; INSERT INTO t VALUES (1, 0); BEGIN; UPDATE t SET k = 2", Ends(""), None),
+                (
+                    0,
+                    "DELETE FROM t; INSERT INTO t VALUES (1, 0); BEGIN; UPDATE t SET k = 2",
+                    FinishesWith(""),
+                    None,
+                ),
                 (1, statement, Blocks, None),
-                (0, "COMMIT", Ends(""), Some((1, answer))),
+                (0, "COMMIT", FinishesWith(""), Some((1, answer))),
             ]);
         }
         run_scenario(plan, &server, "SELECT", &steps);

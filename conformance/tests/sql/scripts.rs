@@ -69,11 +69,11 @@ fn check_part(name: &str) {
 #[test]
 fn rechecking_every_row_and_looking_ahead_do_not_change_results() {
     const SETTINGS: &[&str] = &["-c", "redoubt.recheck_all_rows=on", "-c", "redoubt.always_look_ahead=on"];
-    const TOPICS: &str = "changing_shapes changing_views current_of dml dml_plain foreign_keys_of_partitions \
+    const SCRIPT_FILES: &str = "changing_shapes changing_views current_of dml dml_plain foreign_keys_of_partitions \
                           foreign_keys_to_partitions inheritance merge merge_trees partition_triggers partitions \
                           postgres_fdw rechecks rules triggers";
     let is_chosen = |script: &PathBuf| {
-        TOPICS.split(' ').any(|topic| script.file_stem().is_some_and(|stem| stem == topic))
+        SCRIPT_FILES.split(' ').any(|topic| script.file_stem().is_some_and(|stem| stem == topic))
     };
     check_scripts(script_paths().into_iter().filter(is_chosen).collect(), SETTINGS);
     // Only a volatile function call reveals that the row was evaluated a second time.
@@ -86,8 +86,8 @@ fn rechecking_every_row_and_looking_ahead_do_not_change_results() {
 /// same output for them as PostgreSQL 15.
 #[test]
 fn moved_expressions_and_unread_values_give_the_same_results_on_18() {
-    const TOPICS: [&str; 2] = ["moved_expressions.sql", "unread_values.sql"];
-    let is_chosen = |script: &PathBuf| TOPICS.iter().any(|topic| script.ends_with(topic));
+    const SCRIPT_FILES: [&str; 2] = ["moved_expressions.sql", "unread_values.sql"];
+    let is_chosen = |script: &PathBuf| SCRIPT_FILES.iter().any(|topic| script.ends_with(topic));
     check_scripts(script_paths().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
 }
 
@@ -95,8 +95,9 @@ fn moved_expressions_and_unread_values_give_the_same_results_on_18() {
 /// for them as PostgreSQL 15.
 #[test]
 fn statements_finish_the_same_way_on_18() {
-    const TOPICS: [&str; 3] = ["ddl_beside_statements.sql", "loop_batches.sql", "statements_left_early.sql"];
-    let is_chosen = |script: &PathBuf| TOPICS.iter().any(|topic| script.ends_with(topic));
+    const SCRIPT_FILES: [&str; 3] =
+        ["ddl_beside_statements.sql", "loop_batches.sql", "statements_left_early.sql"];
+    let is_chosen = |script: &PathBuf| SCRIPT_FILES.iter().any(|topic| script.ends_with(topic));
     check_scripts(script_paths().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
 }
 

@@ -19,7 +19,7 @@ const OVERSIZED_CASES: &[(&str, &str)] = &[
 ];
 
 /// The memory that the server may use in addition to its usage after startup.
-const HEADROOM_BYTES: u64 = 600 << 20;
+const MEMORY_HEADROOM_BYTES: u64 = 600 << 20;
 
 #[test]
 fn an_oversized_value_fails_only_its_statement() {
@@ -30,7 +30,8 @@ fn an_oversized_value_fails_only_its_statement() {
         let data_kb = status
             .lines()
             .find_map(|line| line.strip_prefix("VmData:")?.split_whitespace().next()?.parse::<u64>().ok());
-        let limit = format!("--data={}:", data_kb.expect("the size of its data") * 1024 + HEADROOM_BYTES);
+        let limit =
+            format!("--data={}:", data_kb.expect("the size of its data") * 1024 + MEMORY_HEADROOM_BYTES);
         let capped = Command::new("prlimit").args(["--pid", &server.pid().to_string(), &limit]).status();
         assert!(capped.expect("prlimit is installed").success());
         let error = server.try_psql(statement).expect_err(statement);
@@ -54,9 +55,9 @@ const MEMORY_HOGS: &[&str] = &[
 
 #[test]
 fn sessions_share_one_memory_budget() {
-    const LIMIT_KB: u64 = 400_000;
+    const MEMORY_LIMIT_KB: u64 = 400_000;
     let settings = [
-        &format!("-credoubt.memory_limit={LIMIT_KB}"),
+        &format!("-credoubt.memory_limit={MEMORY_LIMIT_KB}"),
         "-credoubt.statement_memory=4GB",
         "-cshared_buffers=32MB",
     ];
@@ -81,7 +82,7 @@ fn sessions_share_one_memory_budget() {
         .lines()
         .find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse::<u64>().ok());
     // The peak includes the pages of the executable itself.
-    assert!(peak_kb.expect("its peak") < 2 * LIMIT_KB, "{status}");
+    assert!(peak_kb.expect("its peak") < 2 * MEMORY_LIMIT_KB, "{status}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Bans type and file names that a reader who knows PostgreSQL or Neon would have to decode.
 
-use super::{read, tracked_files};
+use super::{read_repo_file, tracked_files};
 
 /// Vague words that must not be used as type names. A type's name must say what it holds, such as
 /// `PendingNotifications` or `ConnectionError`.
@@ -33,7 +33,7 @@ fn retired_names_do_not_return() {
     assert_eq!(Vec::from_iter(defined_types("pub(crate) struct Said<'a>(u8);\n// a type Room")), ["Said"]);
     let mut found = Vec::new();
     for path in tracked_files("*.rs") {
-        let code = read(&path);
+        let code = read_repo_file(&path);
         let stem =
             path.file_stem().and_then(|stem| stem.to_str()).filter(|stem| is_listed(RETIRED_FILES, stem));
         let types = defined_types(&code).filter(|name| is_listed(RETIRED_TYPES, name));

@@ -3,7 +3,7 @@
 //! Renaming such a field or variant still compiles, but the new release could not read what an earlier one wrote. The
 //! names of the types themselves are not stored, so they are not pinned.
 
-use super::{read, repo_root, tracked_files};
+use super::{read_repo_file, repo_root, tracked_files};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -76,7 +76,7 @@ fn stored_names() -> BTreeSet<String> {
         if ["bench", "conformance"].contains(&directory) || name.contains("/tests") {
             continue;
         }
-        let text = read(&path);
+        let text = read_repo_file(&path);
         let lines = Vec::from_iter(text.lines());
         for (index, line) in lines.iter().enumerate() {
             let is_serialized = line.trim().starts_with("#[derive(")
@@ -91,7 +91,7 @@ fn stored_names() -> BTreeSet<String> {
             }
         }
     }
-    let nodes = read(Path::new(QUERY_TREE_NODES_FILE));
+    let nodes = read_repo_file(Path::new(QUERY_TREE_NODES_FILE));
     let calls =
         nodes.lines().skip_while(|line| !line.starts_with("structs!")).filter(|line| line.starts_with(' '));
     // A type's name begins a line at the first indentation level, and fields that are not stored follow a semicolon.
@@ -120,7 +120,7 @@ fn stored_names_do_not_change() {
         let text = String::from_iter(found.iter().map(|line| format!("{line}\n")));
         std::fs::write(repo_root().join(GOLDEN_FILE), text).expect("the golden file is writable");
     }
-    let pinned = BTreeSet::from_iter(read(Path::new(GOLDEN_FILE)).lines().map(str::to_owned));
+    let pinned = BTreeSet::from_iter(read_repo_file(Path::new(GOLDEN_FILE)).lines().map(str::to_owned));
     let (gone, new) = (Vec::from_iter(pinned.difference(&found)), Vec::from_iter(found.difference(&pinned)));
     assert!(
         gone.is_empty() && new.is_empty(),

@@ -81,7 +81,7 @@ pub struct RecentEvents(Mutex<RecentEventsInner>);
 
 #[derive(Default)]
 struct RecentEventsInner {
-    instance: String,
+    instance_name: String,
     /// The events, in order of arrival.
     events: Vec<Event>,
 }
@@ -126,7 +126,7 @@ impl RecentEvents {
     /// Sets this process's instance name, and fills it in on events that were recorded earlier.
     pub fn set_instance(&self, name: &str) {
         let mut recent = self.0.lock();
-        recent.instance = name.into();
+        recent.instance_name = name.into();
         for event in recent.events.iter_mut().filter(|event| event.instance.is_empty()) {
             event.instance = name.into();
         }
@@ -149,7 +149,7 @@ impl RecentEvents {
                 id: RandomState::new().hash_one(at_ms),
                 kind,
                 level,
-                instance: recent.instance.clone(),
+                instance: recent.instance_name.clone(),
                 message,
                 detail,
                 first_ms: at_ms,
@@ -204,7 +204,7 @@ impl EventLog {
     ///
     /// # Errors
     /// Fails if a history page cannot be read or written.
-    pub fn save(&self) -> PgResult<bool> {
+    pub fn save_unsaved(&self) -> PgResult<bool> {
         let unsaved =
             Vec::from_iter(self.recent.0.lock().events.iter().filter(|event| !event.is_saved).cloned());
         for kind in EventKind::ALL {
@@ -224,7 +224,7 @@ impl EventLog {
     /// # Errors
     /// Fails if the history page cannot be read.
     pub fn last_writer(&self) -> PgResult<Option<LastWriter>> {
-        Ok(serde_json::from_slice(&self.pages.read(LAST_WRITER_SLOT)?).ok())
+        Ok(serde_json::from_slice(&self.pages.read_slot(LAST_WRITER_SLOT)?).ok())
     }
 
     /// Records the current writer. The writer calls this when it starts and when it stops.
@@ -232,7 +232,7 @@ impl EventLog {
     /// # Errors
     /// Fails if the history page cannot be written.
     pub fn set_last_writer(&self, writer: &LastWriter) -> PgResult<()> {
-        self.pages.write(LAST_WRITER_SLOT, to_json(writer).as_bytes())
+        self.pages.write_slot(LAST_WRITER_SLOT, to_json(writer).as_bytes())
     }
 
     /// All events, newest first. Those in memory are listed even if the volume cannot be read.
@@ -262,7 +262,7 @@ impl EventLog {
     }
 
     /// Returns a digest that is equal on two instances if they have the same events in memory.
-    pub(super) fn digest(&self) -> u64 {
+    pub(super) fn events_digest(&self) -> u64 {
         let recent = self.recent.0.lock();
         recent.events.iter().map(|event| event.id.wrapping_mul(event.count)).fold(0, u64::wrapping_add)
     }
@@ -283,7 +283,9 @@ impl EventLog {
     fn read_ring(&self, kind: EventKind) -> PgResult<Vec<EventPage>> {
         let mut pages = Vec::new();
         for number in 0..PAGES_PER_KIND {
-            pages.extend(serde_json::from_slice::<EventPage>(&self.pages.read(kind.ring_slot(number))?).ok());
+            pages.extend(
+                serde_json::from_slice::<EventPage>(&self.pages.read_slot(kind.ring_slot(number))?).ok(),
+            );
         }
         pages.sort_by_key(|page| page.number);
         Ok(pages)
@@ -313,7 +315,7 @@ impl EventLog {
                 }
                 page = next;
             }
-            self.pages.write(kind.ring_slot(page.number), json.as_bytes())?;
+            self.pages.write_slot(kind.ring_slot(page.number), json.as_bytes())?;
         }
         Ok(())
     }

@@ -15,25 +15,25 @@ use std::sync::Arc;
 /// is a multiple of every such length below it, so that no summary is split between bars.
 const BAR_WIDTHS_S: [u64; 11] = [1, 2, 5, 10, 30, 60, 180, 600, 1200, 3600, 7200];
 const MAX_BARS: u64 = 120;
-const MAX_LAYERS: usize = 9;
-const MAX_STATEMENTS: usize = 25;
+const MAX_CHART_LAYERS: usize = 9;
+const MAX_TOP_STATEMENTS: usize = 25;
 const PERCENTILES: [u8; 3] = [50, 95, 99];
 
 /// The charts, as (name, numerator, denominator, factor). Each plots the ratio of two measures times the factor.
-const CHARTS: [(&str, Metric, Metric, f64); 17] = [
+const CHART_DEFINITIONS: [(&str, Metric, Metric, f64); 17] = [
     ("connections", Metric::Connections, Metric::ClientSampleCount, 1.0),
-    ("errors_per_s", Metric::Errors, Metric::ClientSampleCount, 1.0),
+    ("errors_per_s", Metric::FailedStatements, Metric::ClientSampleCount, 1.0),
     ("deadlocks_per_s", Metric::Deadlocks, Metric::ClientSampleCount, 1.0),
     ("commits_per_s", Metric::Commits, Metric::ElapsedMs, 1e3),
     ("statement_ms", Metric::CallTimeUs, Metric::Calls, 1e-3),
     ("commit_ms", Metric::CommitWaitUs, Metric::CommitWaits, 1e-3),
     ("processor_percent", Metric::CpuPermille, Metric::SampleCount, 0.1),
     ("memory_bytes", Metric::MemoryKb, Metric::SampleCount, 1024.0),
-    ("cache_hit_percent", Metric::CacheHits, Metric::CacheRequests, 100.0),
+    ("cache_hit_percent", Metric::CacheHits, Metric::BufferPoolRequests, 100.0),
     ("storage_reads_per_s", Metric::StorageReads, Metric::ElapsedMs, 1e3),
-    ("lag_ms", Metric::LagUs, Metric::ReaderSampleCount, 1e-3),
+    ("lag_ms", Metric::ReplicationLagUs, Metric::ReaderSampleCount, 1e-3),
     ("free_disk_bytes", Metric::FreeDiskMb, Metric::SampleCount, 1_048_576.0),
-    ("backlog_ms", Metric::BacklogUs, Metric::WriterSampleCount, 1e-3),
+    ("backlog_ms", Metric::BulkWriteBacklogUs, Metric::WriterSampleCount, 1e-3),
     ("throttled_by_quorum", Metric::QuorumThrottleUs, Metric::ElapsedMs, 1e-3),
     ("throttled_by_coalescing", Metric::CoalescingThrottleUs, Metric::ElapsedMs, 1e-3),
     ("throttled_by_reader", Metric::ReaderThrottleUs, Metric::ElapsedMs, 1e-3),
@@ -252,7 +252,7 @@ impl ChartBars {
         let mut others = layers.remove(&ChartLayer::Others);
         let mut layers = Vec::from_iter(layers);
         layers.sort_by_cached_key(|(_, bars)| Reverse(bars.iter().copied().fold(0, u64::saturating_add)));
-        for (_, bars) in layers.split_off(MAX_LAYERS.min(layers.len())) {
+        for (_, bars) in layers.split_off(MAX_CHART_LAYERS.min(layers.len())) {
             others
                 .get_or_insert_with(none)
                 .iter_mut()
@@ -292,7 +292,7 @@ impl ChartBars {
         let (search, mut rows) = (top.search.to_lowercase(), Vec::new());
         let words = BTreeSet::from_iter(search.split_whitespace());
         for (key, (figures, plans)) in all {
-            if rows.len() == MAX_STATEMENTS {
+            if rows.len() == MAX_TOP_STATEMENTS {
                 break;
             }
             let (text, role, database) = (
@@ -329,7 +329,7 @@ impl ChartBars {
     fn metric_charts(&self) -> Value {
         let instances =
             BTreeSet::from_iter(self.summaries.iter().flat_map(|summary| summary.measures.keys()));
-        Value::from_iter(CHARTS.map(|(name, sum, per, factor)| {
+        Value::from_iter(CHART_DEFINITIONS.map(|(name, sum, per, factor)| {
             let line = |instance: &str| {
                 Value::from_iter(self.summaries.iter().map(|summary| {
                     let [sum, per] = [sum, per].map(|measure| summary.metric_total(instance, measure) as f64);

@@ -2,7 +2,7 @@
 //! text's slot by its key, so there is no index and nothing to clean up. Each page is self-contained: a save may be
 //! interrupted at any point, and the next save completes it.
 
-use super::summary::{MAX_ROWS, StatementKey, Summary};
+use super::summary::{MAX_SUMMARY_ROWS, StatementKey, Summary};
 use super::{ActivitySample, LoadHistory, TextKey, collect_texts, to_json};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
@@ -31,9 +31,9 @@ const TEXT_SLOT_COUNT: u64 = 500;
 /// Durable storage for the history: numbered slots of one page each.
 pub trait HistoryPages: Send + Sync {
     /// Returns a slot's content, which is empty if the slot was never written.
-    fn read(&self, slot: u64) -> PgResult<Vec<u8>>;
+    fn read_slot(&self, slot: u64) -> PgResult<Vec<u8>>;
     /// Replaces a slot's content as a whole.
-    fn write(&self, slot: u64, content: &[u8]) -> PgResult<()>;
+    fn write_slot(&self, slot: u64, content: &[u8]) -> PgResult<()>;
 }
 
 /// One resolution of the stored history: a ring of summaries that each cover an interval of the same length.
@@ -81,7 +81,7 @@ impl IntervalSummary {
 
     /// Encodes the interval as JSON, trimming its summary until it fits in a page.
     fn encode(&mut self) -> Option<String> {
-        (0..=MAX_ROWS).rev().step_by(5).find_map(|rows| {
+        (0..=MAX_SUMMARY_ROWS).rev().step_by(5).find_map(|rows| {
             self.summary.trim_to_rows(rows);
             Some(to_json(self)).filter(|json| json.len() <= PAGE_BYTES)
         })
@@ -118,7 +118,7 @@ impl LoadHistory {
                 self.save_text(key, *until_s, text, before_s)?;
             }
         }
-        changed.iter().try_for_each(|(slot, json)| self.pages.write(*slot, json.as_bytes()))
+        changed.iter().try_for_each(|(slot, json)| self.pages.write_slot(*slot, json.as_bytes()))
     }
 
     /// Reads the saved interval that contains `at_s`. Returns an empty one if the slot holds an earlier interval or
@@ -126,7 +126,7 @@ impl LoadHistory {
     pub(super) fn read_interval(&self, tier: &RetentionTier, at_s: u64) -> PgResult<IntervalSummary> {
         let from_s = at_s - at_s % tier.interval_s;
         let saved =
-            serde_json::from_slice::<IntervalSummary>(&self.pages.read(tier.slot_for_time(at_s))?).ok();
+            serde_json::from_slice::<IntervalSummary>(&self.pages.read_slot(tier.slot_for_time(at_s))?).ok();
         Ok(saved
             .filter(|step| step.from_s == from_s)
             .unwrap_or(IntervalSummary { from_s, ..IntervalSummary::default() }))
@@ -141,7 +141,7 @@ impl LoadHistory {
     }
 
     fn read_text_page(&self, key: TextKey) -> PgResult<Vec<SavedText>> {
-        Ok(serde_json::from_slice(&self.pages.read(text_slot(key))?).unwrap_or_default())
+        Ok(serde_json::from_slice(&self.pages.read_slot(text_slot(key))?).unwrap_or_default())
     }
 
     /// Saves a SQL or plan text. If its page is full, the texts that expire first are evicted. A text that alone
@@ -157,7 +157,7 @@ impl LoadHistory {
         loop {
             let json = to_json(&texts);
             if json.len() <= PAGE_BYTES {
-                return self.pages.write(text_slot(key), json.as_bytes());
+                return self.pages.write_slot(text_slot(key), json.as_bytes());
             } else if let [(_, _, text)] = &mut texts[..] {
                 text.replace_range(text.floor_char_boundary(text.len() * 9 / 10).., "…");
             } else if texts.pop().is_some_and(|dropped| dropped.0 == key) {

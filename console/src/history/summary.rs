@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The maximum number of statements in a summary, and of values in each dimension.
-pub(super) const MAX_ROWS: usize = 50;
+pub(super) const MAX_SUMMARY_ROWS: usize = 50;
 
 /// Identifies a statement by role, database and query ID. The all-zero key collects the totals of the statements that
 /// were dropped from a summary to limit its size.
@@ -52,19 +52,19 @@ pub enum Metric {
     /// Pages found in the buffer pool.
     CacheHits,
     /// Pages requested from the buffer pool.
-    CacheRequests,
+    BufferPoolRequests,
     /// Pages read from storage nodes.
     StorageReads,
     /// The number of measurements taken on a reader.
     ReaderSampleCount,
     /// A reader's replication lag.
-    LagUs,
+    ReplicationLagUs,
     /// Free space on the data directory's file system.
     FreeDiskMb,
     /// The number of measurements taken on a writer.
     WriterSampleCount,
     /// How long the oldest bulk write that is not yet durable has been waiting.
-    BacklogUs,
+    BulkWriteBacklogUs,
     /// Time that sessions were throttled while waiting for earlier log records to become durable.
     QuorumThrottleUs,
     /// Time that sessions were throttled because the storage nodes' logs were filling up.
@@ -73,13 +73,13 @@ pub enum Metric {
     ReaderThrottleUs,
     /// Time that sessions were throttled because archiving was lagging.
     ArchiveThrottleUs,
-    /// The number of samples that include the metrics `Connections`, `Errors` and `Deadlocks`. Samples from release
-    /// 0.5.0 lack these three.
+    /// The number of samples that include the metrics `Connections`, `FailedStatements` and `Deadlocks`. Samples from
+    /// release 0.5.0 lack these three.
     ClientSampleCount,
     /// The number of client sessions.
     Connections,
     /// Statements that have failed.
-    Errors,
+    FailedStatements,
     /// Statements that failed because of a deadlock.
     Deadlocks,
 }
@@ -110,11 +110,11 @@ pub struct StatementStats {
 #[serde(default)]
 pub struct Summary {
     /// The statements that caused the most load.
-    #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
+    #[serde(serialize_with = "serialize_as_pairs", deserialize_with = "from_pairs")]
     pub statements: BTreeMap<StatementKey, StatementStats>,
     /// The number of activity samples, keyed by dimension, role, and the dimension's value. The statement dimension is
     /// not included. Entries that were dropped to limit the summary's size are counted under role 0.
-    #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
+    #[serde(serialize_with = "serialize_as_pairs", deserialize_with = "from_pairs")]
     pub(super) load: BTreeMap<(Dimension, u32, String), u64>,
     /// For each instance, the sums of its metrics in the order of [`Metric`].
     pub(super) measures: BTreeMap<String, Vec<u64>>,
@@ -187,7 +187,7 @@ impl Summary {
 
     /// Keeps the statements and dimension values with the most load, and merges the rest into a remainder entry.
     pub fn trim(&mut self) {
-        self.trim_to_rows(MAX_ROWS);
+        self.trim_to_rows(MAX_SUMMARY_ROWS);
     }
 
     pub(super) fn metric_total(&self, instance: &str, measure: Metric) -> u64 {
@@ -246,7 +246,10 @@ pub(super) fn add_saturating(sum: &mut u64, more: u64) {
 }
 
 /// Serializes a map as a list of pairs, because JSON objects allow only strings as keys.
-fn to_pairs<S: Serializer>(map: &BTreeMap<impl Serialize, impl Serialize>, to: S) -> Result<S::Ok, S::Error> {
+fn serialize_as_pairs<S: Serializer>(
+    map: &BTreeMap<impl Serialize, impl Serialize>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
     to.collect_seq(map)
 }
 

@@ -13,11 +13,11 @@ struct MemoryPages {
 }
 
 impl HistoryPages for Arc<Mutex<MemoryPages>> {
-    fn read(&self, slot: u64) -> PgResult<Vec<u8>> {
+    fn read_slot(&self, slot: u64) -> PgResult<Vec<u8>> {
         Ok(self.lock().slots.get(&slot).cloned().unwrap_or_default())
     }
 
-    fn write(&self, slot: u64, content: &[u8]) -> PgResult<()> {
+    fn write_slot(&self, slot: u64, content: &[u8]) -> PgResult<()> {
         assert!(slot < SLOT_COUNT && content.len() <= PAGE_BYTES);
         let mut memory = self.lock();
         if let Some(left) = &mut memory.writes_left {
@@ -211,9 +211,9 @@ fn many_events_of_one_kind_are_bounded_and_do_not_evict_other_kinds() {
         let detail = if at_ms % 9 == 0 { "\u{1}é".repeat(5000) } else { "x".repeat(300) };
         recent.record(at_ms, EventKind::Backup, EventLevel::Info, &format!("number {at_ms}"), &detail);
         recent.record(at_ms, EventKind::Repair, EventLevel::Warning, "repeated", "");
-        assert!(writer.events.save().unwrap());
+        assert!(writer.events.save_unsaved().unwrap());
     }
-    assert!(!writer.events.save().unwrap());
+    assert!(!writer.events.save_unsaved().unwrap());
     let saved = list_events(&history_with_events("b", &memory).1);
     assert!(list_events(&writer).iter().all(|event| saved.contains(event)));
     assert!((60..200).contains(&saved.len()), "{}", saved.len());
@@ -241,9 +241,9 @@ fn new_writer_saves_the_previous_writers_events_exactly_once() {
             reader.merge_update(&answer, START_S);
             assert_eq!((news.events.len(), answer.events.len()), sent);
         }
-        writer.events.save().unwrap_err();
+        writer.events.save_unsaved().unwrap_err();
         memory.lock().writes_left = None;
-        reader.events.save().unwrap();
+        reader.events.save_unsaved().unwrap();
         assert_eq!(
             list_events(&history_with_events("c", &memory).1),
             [("second".into(), 1), ("first".into(), 1)]

@@ -24,7 +24,7 @@ pub struct Brin {
     pub layout: Arc<BrinLayout>,
 }
 
-struct Entry {
+struct SummaryEntry {
     key: Vec<u8>,
     /// The summary of the range's rows. An empty summary matches every search.
     summary: Vec<u8>,
@@ -161,18 +161,18 @@ impl Brin {
 
     /// Returns the index entries of a block range, and the version number to use for the range's next entry, which is
     /// higher than that of any existing entry.
-    fn range_entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<Entry>, u32)> {
+    fn range_entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<SummaryEntry>, u32)> {
         let prefix = [blocks.start, blocks.end].map(u32::to_be_bytes);
         let mut scan = BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix.as_flattened()));
         let (mut entries, mut version) = (Vec::new(), 0);
         while let Some(entry) = scan.next(Direction::Forward)? {
             version = decode_key(entry.key)?.1.checked_add(1).ok_or_else(corrupt_entry_error)?;
-            entries.push(Entry { key: entry.key.to_vec(), summary: entry.payload.to_vec() });
+            entries.push(SummaryEntry { key: entry.key.to_vec(), summary: entry.payload.to_vec() });
         }
         Ok((entries, version))
     }
 
-    fn replace_entries(&self, old: &[Entry], key: &[u8], summary: &[u8]) -> PgResult<()> {
+    fn replace_entries(&self, old: &[SummaryEntry], key: &[u8], summary: &[u8]) -> PgResult<()> {
         self.tree.insert(key, DUMMY_TID, summary)?;
         old.iter().try_for_each(|entry| self.tree.remove(&entry.key, DUMMY_TID))
     }

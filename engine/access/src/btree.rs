@@ -68,7 +68,7 @@ pub struct BTree {
     /// The number of completed vacuum passes; see [`cleanup::VacuumCycle`].
     vacuum_cycles: AtomicU64,
     /// Held while a leaf is being unlinked from the tree.
-    leaf_deletion: parking_lot::Mutex<()>,
+    leaf_deletion_lock: parking_lot::Mutex<()>,
     /// The locks of the HNSW graph, if this tree stores one.
     pub(crate) graph_locks: crate::nearest::GraphLocks,
     lookup_hints: parking_lot::Mutex<LookupHints>,
@@ -110,7 +110,7 @@ impl BTree {
             free_blocks: FreeBlocks::default(),
             is_deduplication_on: true.into(),
             vacuum_cycles: 0.into(),
-            leaf_deletion: ().into(),
+            leaf_deletion_lock: ().into(),
             graph_locks: Default::default(),
             lookup_hints: Default::default(),
         };

@@ -272,7 +272,7 @@ impl Engine {
     /// # Errors
     /// Returns any error from the volume.
     pub fn sweep_storage(&self) -> PgResult<usize> {
-        let freed = self.txns.sweep_relations();
+        let freed = self.txns.free_dead_relations();
         self.close_freed_relations();
         freed
     }
@@ -284,7 +284,7 @@ impl Engine {
     /// # Errors
     /// Returns any error from the volume.
     pub fn sweep_oldest_storage(&self) -> PgResult<usize> {
-        let freed = self.txns.sweep_oldest_relations();
+        let freed = self.txns.free_oldest_dead_relations();
         self.close_freed_relations();
         freed
     }

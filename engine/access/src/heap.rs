@@ -38,7 +38,7 @@ pub use liveness::Liveness;
 pub use lock::RowLockResult;
 pub use lockers::Locker;
 pub use modify::{RowQueueEntry, TmResult};
-pub use pushdown::{Condition, Pushdown};
+pub use pushdown::{Pushdown, PushdownCondition};
 pub use redoubt_txn::TableId;
 pub use rewrite::HeapRewrite;
 pub use scan::{Direction, HeapScan};

@@ -56,8 +56,8 @@ pub use gist::{
 pub use heap::block_rows::BlockRows;
 pub use heap::partial::{Detoasted, MaybeToasted, PartialTuple, StoredValue};
 pub use heap::{
-    Condition, Direction, FetchBuf, Heap, HeapCheckOptions, HeapCorruption, HeapRewrite, HeapScan,
-    HeapUpdateResult, InsertBuffer, InsertOptions, Liveness, Locker, MAX_TUPLE_BYTES, Pushdown,
+    Direction, FetchBuf, Heap, HeapCheckOptions, HeapCorruption, HeapRewrite, HeapScan, HeapUpdateResult,
+    InsertBuffer, InsertOptions, Liveness, Locker, MAX_TUPLE_BYTES, Pushdown, PushdownCondition,
     RowLockResult, RowQueueEntry, RowVersionScan, RowWithVersions, TableId, TmResult, ToastOptions,
     UpdateOptions, VacuumOptions, VacuumStats, VisibilityMapPin,
 };

@@ -100,7 +100,7 @@ impl VectorIndex {
     pub fn insert(&mut self, key: &[u8], row: Tid) -> PgResult<()> {
         match self.method {
             VectorIndexMethod::Hnsw { m, ef_construction } => self.add_to_graph(key, row, m, ef_construction),
-            VectorIndexMethod::IvfFlat { .. } => self.add_to_list(key, row),
+            VectorIndexMethod::IvfFlat { .. } => self.add_to_nearest_list(key, row),
         }
     }
 
@@ -173,23 +173,23 @@ pub struct NearestSearch {
 struct SearchRound {
     last_returned: Option<(Distance, Tid)>,
     max_rows: usize,
-    rows: Vec<(Distance, Tid)>,
+    nearest_rows: Vec<(Distance, Tid)>,
 }
 
 impl SearchRound {
     fn add_candidate(&mut self, distance: Distance, row: Tid) {
         if Some((distance, row)) > self.last_returned {
-            self.rows.push((distance, row));
-            if self.rows.len() >= 2 * self.max_rows {
-                self.trim();
+            self.nearest_rows.push((distance, row));
+            if self.nearest_rows.len() >= 2 * self.max_rows {
+                self.keep_nearest();
             }
         }
     }
 
-    fn trim(&mut self) {
-        self.rows.sort_unstable();
-        self.rows.dedup();
-        self.rows.truncate(self.max_rows);
+    fn keep_nearest(&mut self) {
+        self.nearest_rows.sort_unstable();
+        self.nearest_rows.dedup();
+        self.nearest_rows.truncate(self.max_rows);
     }
 }
 
@@ -209,7 +209,7 @@ impl NearestSearch {
         let round = SearchRound {
             last_returned: None,
             max_rows: search_width.max(ROWS_PER_ROUND_LIMITS.0),
-            rows: Vec::new(),
+            nearest_rows: Vec::new(),
         };
         Ok(NearestSearch {
             index,
@@ -227,19 +227,19 @@ impl NearestSearch {
     /// Same as [`VectorIndex::insert`], or an error from the distance function.
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         let round = &mut self.round;
-        while round.rows.is_empty() && !self.is_last_round {
+        while round.nearest_rows.is_empty() && !self.is_last_round {
             let saw_all = match self.index.method {
                 VectorIndexMethod::Hnsw { .. } => {
                     self.index.search_graph(&self.query, self.search_width, round)?
                 }
                 VectorIndexMethod::IvfFlat { .. } => {
-                    self.index.search_lists(&self.query, self.search_width, round)?
+                    self.index.scan_nearest_lists(&self.query, self.search_width, round)?
                 }
             };
-            round.trim();
-            round.rows.reverse();
-            self.is_last_round =
-                (saw_all || self.search_width >= self.max_search_width) && round.rows.len() < round.max_rows;
+            round.keep_nearest();
+            round.nearest_rows.reverse();
+            self.is_last_round = (saw_all || self.search_width >= self.max_search_width)
+                && round.nearest_rows.len() < round.max_rows;
             self.search_width = if saw_all {
                 usize::MAX
             } else {
@@ -247,7 +247,7 @@ impl NearestSearch {
             };
             round.max_rows = (round.max_rows * WIDTH_GROWTH_FACTOR).min(ROWS_PER_ROUND_LIMITS.1);
         }
-        round.last_returned = round.rows.pop();
+        round.last_returned = round.nearest_rows.pop();
         Ok(round.last_returned.map(|(_, row)| row))
     }
 }

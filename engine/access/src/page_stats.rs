@@ -21,7 +21,7 @@ pub struct RelationPageStats {
     /// The number of B-tree entries. Several entries may share one item.
     pub entry_count: u64,
     /// The block number and level of a B-tree's root.
-    pub root: (BlockNo, u16),
+    pub root_block_and_level: (BlockNo, u16),
     /// The number of inner nodes.
     pub inner_pages: u64,
     /// The number of leaves.

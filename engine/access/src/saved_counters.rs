@@ -28,7 +28,7 @@ pub type CounterRecord = (u64, [u64; COUNTERS_PER_RECORD]);
 pub struct SavedCounters {
     records: Vec<CounterRecord>,
     /// The index in `records` of the record for each key.
-    positions: FxHashMap<u64, usize>,
+    position_by_key: FxHashMap<u64, usize>,
     free_positions: BTreeSet<usize>,
     unsaved_positions: BTreeSet<usize>,
 }
@@ -57,7 +57,7 @@ impl SavedCounters {
         let mut saved = Self { records, ..Self::default() };
         for (at, record) in saved.records.iter_mut().enumerate() {
             // A crash between two pages of a save may leave a key in both its old and its new position.
-            if record.0 != FREE_RECORD.0 && *saved.positions.entry(record.0).or_insert(at) != at {
+            if record.0 != FREE_RECORD.0 && *saved.position_by_key.entry(record.0).or_insert(at) != at {
                 *record = FREE_RECORD;
                 saved.unsaved_positions.insert(at);
             }
@@ -73,7 +73,7 @@ impl SavedCounters {
 
     /// Adds or replaces a record.
     pub fn set(&mut self, record: CounterRecord) {
-        let at = *self.positions.entry(record.0).or_insert_with(|| {
+        let at = *self.position_by_key.entry(record.0).or_insert_with(|| {
             self.free_positions.pop_first().unwrap_or_else(|| {
                 self.records.push(FREE_RECORD);
                 self.records.len() - 1
@@ -86,7 +86,7 @@ impl SavedCounters {
 
     /// Removes a record, if there is one.
     pub fn remove(&mut self, key: u64) {
-        if let Some(at) = self.positions.remove(&key) {
+        if let Some(at) = self.position_by_key.remove(&key) {
             self.records[at] = FREE_RECORD;
             self.free_positions.insert(at);
             self.unsaved_positions.insert(at);

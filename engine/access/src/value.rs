@@ -244,7 +244,7 @@ impl<'a> ValueReader<'a> {
     pub fn read_text(&mut self) -> PgResult<Option<&'a str>> {
         let bytes = match self.read_byte()? {
             TAG_NULL => return Ok(None),
-            tag @ TAG_SHORT_TEXT.. => self.take(usize::from(tag & 0x7f))?,
+            tag @ TAG_SHORT_TEXT.. => self.take_bytes(usize::from(tag & 0x7f))?,
             TAG_TEXT => self.read_length_prefixed()?,
             _ => return Err(corrupt_value_error("a value that is no text")),
         };
@@ -267,7 +267,7 @@ impl<'a> ValueReader<'a> {
     }
 
     #[inline]
-    fn take(&mut self, len: usize) -> PgResult<&'a [u8]> {
+    fn take_bytes(&mut self, len: usize) -> PgResult<&'a [u8]> {
         let (taken, rest) =
             self.rest.split_at_checked(len).ok_or_else(|| corrupt_value_error("it ends too early"))?;
         self.rest = rest;
@@ -303,9 +303,9 @@ impl<'a> ValueReader<'a> {
     /// Reads up to eight bytes into the most significant bytes of a word, with a single load if enough input remains.
     #[inline(always)]
     fn read_into_high_bytes(&mut self, len: u8) -> PgResult<u64> {
-        let bytewise = || redoubt_functions::key::leading_word(self.rest).swap_bytes();
+        let bytewise = || redoubt_functions::key::leading_u64(self.rest).swap_bytes();
         let word = self.rest.first_chunk().map_or_else(bytewise, |bytes| u64::from_le_bytes(*bytes));
-        self.take(usize::from(len))
+        self.take_bytes(usize::from(len))
             .map(|_| if len == 0 { 0 } else { word.wrapping_shl(unused_word_bits(len)) })
     }
 
@@ -333,10 +333,10 @@ impl<'a> ValueReader<'a> {
     fn read_length_prefixed(&mut self) -> PgResult<&'a [u8]> {
         if let [len @ ..0x80, rest @ ..] = self.rest {
             self.rest = rest;
-            return self.take(usize::from(*len));
+            return self.take_bytes(usize::from(*len));
         }
         let len = self.read_len()?;
-        self.take(len)
+        self.take_bytes(len)
     }
 
     fn nested_reader(&mut self) -> PgResult<Self> {

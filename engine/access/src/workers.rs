@@ -33,7 +33,7 @@ impl WorkerCount {
     ///
     /// # Errors
     /// The first error from `work`, or an interrupt of the caller. Either one stops the workers.
-    pub fn map<T: Send, R: Send>(
+    pub fn parallel_map<T: Send, R: Send>(
         self,
         tasks: impl ExactSizeIterator<Item = T> + Send,
         work: impl Fn(T) -> PgResult<R> + Sync,
@@ -95,13 +95,13 @@ impl WorkerCount {
         let most = items.len().div_ceil(self.0 + 1).clamp(PART_SIZE_LIMITS.0, PART_SIZE_LIMITS.1);
         let mut parts = vec![items];
         while parts[0].len() > most {
-            let halves = self.map(parts.into_iter(), |part| {
+            let halves = self.parallel_map(parts.into_iter(), |part| {
                 let (low, _, high) = part.select_nth_unstable_by(part.len() / 2, &order);
                 Ok([low, high])
             })?;
             parts = halves.into_flattened();
         }
-        self.map(parts.into_iter(), |part| {
+        self.parallel_map(parts.into_iter(), |part| {
             part.sort_unstable_by(&order);
             Ok(())
         })
@@ -111,20 +111,20 @@ impl WorkerCount {
 
 #[derive(Default)]
 struct SharedFailure {
-    is_set: AtomicBool,
+    has_failed: AtomicBool,
     first_error: Mutex<Option<PgError>>,
 }
 
 impl SharedFailure {
     fn set(&self, error: PgError) {
         self.first_error.lock().get_or_insert(error);
-        self.is_set.store(true, Ordering::Release);
+        self.has_failed.store(true, Ordering::Release);
     }
 }
 
 impl Interruptible for SharedFailure {
     fn check(&self) -> PgResult<()> {
-        match self.is_set.load(Ordering::Acquire) {
+        match self.has_failed.load(Ordering::Acquire) {
             true => Err(PgError::new(code::QUERY_CANCELED, "another worker has failed")),
             false => interrupts::memory::check(),
         }
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_number_of_workers_sorts() {
+    fn sorting_works_with_any_number_of_workers() {
         for (workers, count) in [(0, 0), (0, 9000), (1, 20_001), (4, 50_000)] {
             let mut items: Vec<u64> = (0..count).map(|n| n * 7919 % count).collect();
             WorkerCount(workers).sort(&mut items, u64::cmp).unwrap();
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn a_failure_interrupts_the_workers_and_is_the_result() {
         let caller = std::thread::current().id();
-        let result = WorkerCount(2).map(0..3, |_| -> PgResult<()> {
+        let result = WorkerCount(2).parallel_map(0..3, |_| -> PgResult<()> {
             while std::thread::current().id() != caller {
                 interrupts::check()?;
                 std::thread::yield_now();

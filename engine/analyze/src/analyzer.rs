@@ -137,17 +137,21 @@ pub struct Analyzer<'a> {
 pub(crate) struct NestingDepth {
     /// Depth of the level being analyzed.
     pub current: usize,
-    pub deepest: usize,
+    pub max_reached: usize,
 }
 
 impl NestingDepth {
     /// The maximum nesting depth of query levels. Planning a deeper query could overflow the session's stack.
-    const MAX: usize = 1200;
+    const MAX_QUERY_LEVELS: usize = 1200;
 
     /// Records that `levels` more query levels are nested inside the current one. Fails if that exceeds the maximum
     /// nesting depth.
     pub(crate) fn check_additional_levels(&mut self, levels: usize) -> PgResult<()> {
-        self.deepest = self.deepest.max(self.current + levels);
-        if self.current + levels > Self::MAX { Err(redoubt_sql::stack_depth_error()) } else { Ok(()) }
+        self.max_reached = self.max_reached.max(self.current + levels);
+        if self.current + levels > Self::MAX_QUERY_LEVELS {
+            Err(redoubt_sql::stack_depth_error())
+        } else {
+            Ok(())
+        }
     }
 }

@@ -34,7 +34,7 @@ pub use expressions::ddl_expr::{
     TableShape, analyze_check, analyze_column_conversion, analyze_column_default, analyze_condition,
     analyze_default, analyze_default_as_type, analyze_expression, analyze_generated,
     analyze_index_expression, analyze_index_predicate, analyze_partition_value, analyze_type_default,
-    ends_in_mutable_cast, find_field_type_change,
+    find_field_type_change, is_mutable_only_by_final_cast,
 };
 pub use expressions::domain::domain_value_table;
 pub use expressions::expr_row::row_comparison_error;
@@ -43,7 +43,7 @@ pub use names::scope::SYSTEM_COLUMNS;
 pub use references::{References, expr_references, policy_references, query_references};
 pub use relations::row_security::{RowSecurity, policies_apply_to};
 pub use relations::rule::{EMPTY_EV_QUAL, Rule};
-pub use relations::updatable_view::{not_updatable_reason, supported_commands};
+pub use relations::updatable_view::{not_updatable_reason, supported_dml_commands};
 pub use relations::view::without_position;
 pub use relations::virtual_columns::VirtualColumns;
 pub use routines::routine::{
@@ -60,4 +60,4 @@ pub use statements::statement::{
 };
 pub use truth_table::TruthTable;
 pub use types::coerce::{CoercionContext, is_polymorphic};
-pub use types::parent_row::parent_conversion_input;
+pub use types::parent_row::child_row_of_parent_cast;

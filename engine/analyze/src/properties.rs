@@ -8,7 +8,7 @@
 //! | rely on the value that it had when a row was stored | [`is_reproducible`] |
 //! | compute it for rows that the query filters out | not [`can_fail`] |
 //! | compute it for rows that a policy hides | [`is_leakproof`] |
-//! | test it before equal rows are grouped or deduplicated | [`respects_equality`] |
+//! | test it before equal rows are grouped or deduplicated | [`is_same_for_equal_keys`] |
 //! | compute it before the statement's earlier rows are stored | not [`may_see_statement_changes`] |
 //! | call it for an estimate, and ignore its error | [`Call::is_safe_to_evaluate_early`] |
 
@@ -164,7 +164,7 @@ fn call_can_fail(call: &Call) -> bool {
     match call.properties.failure_mode {
         FailureMode::Never => call.input_collation == collation::INDETERMINATE_OID,
         FailureMode::NumericOverflow => {
-            count_bounded_operands(&call.args).is_none_or(|count| count > MAX_NUMERIC_OPERANDS)
+            count_bounded_numeric_operands(&call.args).is_none_or(|count| count > MAX_NUMERIC_OPERANDS)
         }
         // Some collations do not allow LIKE at all.
         FailureMode::TrailingEscape => {
@@ -177,13 +177,13 @@ fn call_can_fail(call: &Call) -> bool {
 
 /// Counts the operands of `numeric` arithmetic, including those of nested operations. Returns `None` unless each
 /// operand is known to have at most 2,000 digits.
-fn count_bounded_operands(operands: &[Expr]) -> Option<usize> {
+fn count_bounded_numeric_operands(operands: &[Expr]) -> Option<usize> {
     let of_one = |operand: &Expr| match operand {
         Expr::Var(var) => (var.type_oid == types::NUMERIC && var.typmod >= 0).then_some(1),
         Expr::Const { value: Datum::Numeric(number), .. } => (number.to_string().len() <= 2000).then_some(1),
         Expr::Call(call) => match (call.properties.failure_mode, &call.arg_types[..]) {
             (FailureMode::Never, [types::INT2 | types::INT4 | types::INT8]) => Some(1),
-            (FailureMode::NumericOverflow, _) => count_bounded_operands(&call.args),
+            (FailureMode::NumericOverflow, _) => count_bounded_numeric_operands(&call.args),
             _ => None,
         },
         _ => None,
@@ -221,7 +221,7 @@ pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
 /// Whether an expression gives the same result for values of `key` that are equal but not identical, such as `1.0` and
 /// `1.00`. This holds if the expression uses the key only in NULL tests and in calls that `compares_alike` accepts.
 /// That callback tests whether a call uses the key's notion of equality.
-pub fn respects_equality(expr: &Expr, key: &Expr, compares_alike: &dyn Fn(&Call) -> bool) -> bool {
+pub fn is_same_for_equal_keys(expr: &Expr, key: &Expr, compares_alike: &dyn Fn(&Call) -> bool) -> bool {
     fn strip_relabel(expr: &Expr) -> &Expr {
         if let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr {
             strip_relabel(arg)
@@ -239,7 +239,10 @@ pub fn respects_equality(expr: &Expr, key: &Expr, compares_alike: &dyn Fn(&Call)
                 if call.args.iter().any(is_key) =>
             {
                 compares_alike(call)
-                    && call.args.iter().all(|arg| is_key(arg) || respects_equality(arg, key, compares_alike))
+                    && call
+                        .args
+                        .iter()
+                        .all(|arg| is_key(arg) || is_same_for_equal_keys(arg, key, compares_alike))
             }
             _ => return respects,
         };

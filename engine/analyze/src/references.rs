@@ -18,7 +18,7 @@ pub struct References {
 
 impl References {
     /// Merges in the references of another expression.
-    pub fn add(&mut self, other: References) {
+    pub fn merge_from(&mut self, other: References) {
         self.columns.extend(other.columns);
         self.objects.extend(other.objects);
         self.sort_and_dedup();
@@ -142,10 +142,10 @@ pub fn policy_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
 /// because the function, not the call, depends on the objects in them.
 fn collect_node_references(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
     if let Expr::Call(call) = node {
-        call.clear_defaults();
+        call.replace_default_args_with_nulls();
     }
     // A child row converted to its parent's type follows the parent's current columns, so it depends on none of them.
-    if let Some(row) = crate::types::parent_row::parent_conversion_input(node) {
+    if let Some(row) = crate::types::parent_row::child_row_of_parent_cast(node) {
         *node = Expr::Relabel { arg: Box::new(row.clone()), ty: node.ty(), explicit: true };
     }
     let node = &*node;

@@ -30,7 +30,7 @@ pub struct RuleQueries<T> {
     pub other_queries: Vec<T>,
     /// The number of `other_queries` that run before the main query, which is the one that this struct is attached to.
     /// `None` if the main query is only a placeholder.
-    pub main_index: Option<usize>,
+    pub main_query_index: Option<usize>,
     /// The index, among all executed queries, of the query whose row count is reported in the statement's command tag.
     pub command_tag_index: Option<usize>,
     /// The kind of rule that applied, such as "DO ALSO". It appears in the error message when a statement that must
@@ -54,7 +54,7 @@ type RewrittenQueries = Vec<(Query, QuerySource)>;
 struct FiredRules {
     actions: RewrittenQueries,
     /// Whether an unconditional INSTEAD rule has replaced the query.
-    is_replaced: bool,
+    is_replaced_by_instead_rule: bool,
     /// The conditions of conditional INSTEAD rules. The original query handles only the rows that satisfy none of them.
     instead_conditions: Vec<Expr>,
 }
@@ -92,18 +92,23 @@ impl Analyzer<'_> {
             return Ok(products.remove(0).0);
         }
         let rule_kind = rule_kind_name(&products);
-        let main_index =
+        let main_query_index =
             products.iter().position(|(query, _)| !query.returning.is_empty()).or(command_tag_index);
-        let mut main = main_index.map_or_else(query_without_rows, |index| products.remove(index).0);
+        let mut main = main_query_index.map_or_else(empty_result_query, |index| products.remove(index).0);
         let other_queries = products.into_iter().map(|(query, _)| query).collect();
-        main.rewritten =
-            Some(Box::new(RuleQueries { command, other_queries, main_index, command_tag_index, rule_kind }));
+        main.rewritten = Some(Box::new(RuleQueries {
+            command,
+            other_queries,
+            main_query_index,
+            command_tag_index,
+            rule_kind,
+        }));
         Ok(main)
     }
 
     fn rewrite_ctes(&mut self, query: &mut Query, state: &mut RewriteState) -> PgResult<()> {
         for cte in query.ctes.iter_mut().filter(|cte| cte.query.command != CommandType::Select) {
-            let written = std::mem::replace(&mut *cte.query, query_without_rows());
+            let written = std::mem::replace(&mut *cte.query, empty_result_query());
             let mut products = self.rewrite_for_target(written, QuerySource::Statement, false, state)?;
             if products.len() != 1 || products[0].0.rtable.is_empty() {
                 let kind = if products.len() == 1 { "DO INSTEAD NOTIFY" } else { rule_kind_name(&products) };
@@ -141,14 +146,14 @@ impl Analyzer<'_> {
         state.push_rule_event(&relation, command)?;
         let fired = self.fire_rules(&query, &relation, state)?;
         let passes_down = relation.kind == 'v'
-            && !fired.is_replaced
+            && !fired.is_replaced_by_instead_rule
             && query.possible_commands().iter().any(|action| !has_instead_trigger(&relation, *action));
         check_fired_rules(&query, &relation, &fired, passes_down)?;
         let mut products = Vec::new();
         for (action, origin) in fired.actions {
             products.extend(self.rewrite_for_target(action, origin, false, state)?);
         }
-        let own = if fired.is_replaced {
+        let own = if fired.is_replaced_by_instead_rule {
             Vec::new()
         } else if passes_down {
             let cascades = self.rewrite_target_view(&mut query, &relation, cascades)?;
@@ -243,7 +248,7 @@ impl Analyzer<'_> {
     ) -> PgResult<FiredRules> {
         const REPLICATION_ROLE_REPLICA: f64 = 1.0;
         let mut fired = FiredRules::default();
-        for row in relation.rules.iter().filter(|row| row.ev_type == event_code(query.command)) {
+        for row in relation.rules.iter().filter(|row| row.ev_type == rule_event_code(query.command)) {
             let is_replica = self.env.real_parameter("session_replication_role")? == REPLICATION_ROLE_REPLICA;
             if row.ev_enabled != 'A' && row.ev_enabled != if is_replica { 'R' } else { 'O' } {
                 continue;
@@ -259,7 +264,7 @@ impl Analyzer<'_> {
                     QuerySource::ConditionalInstead
                 }
             };
-            fired.is_replaced |= origin == QuerySource::Instead;
+            fired.is_replaced_by_instead_rule |= origin == QuerySource::Instead;
             for action in rule.actions {
                 state.action_count += 1;
                 if state.action_count > MAX_RULE_ACTIONS {
@@ -299,7 +304,7 @@ impl RewriteState {
 }
 
 /// The `pg_rewrite.ev_type` code of a command.
-pub(crate) fn event_code(command: CommandType) -> char {
+pub(crate) fn rule_event_code(command: CommandType) -> char {
     match command {
         CommandType::Select => '1',
         CommandType::Update => '2',
@@ -310,7 +315,7 @@ pub(crate) fn event_code(command: CommandType) -> char {
 }
 
 /// The keyword for a `pg_rewrite.ev_type` code.
-pub(crate) fn event_keyword(letter: char) -> &'static str {
+pub(crate) fn rule_event_keyword(letter: char) -> &'static str {
     match letter {
         '1' => "SELECT",
         '2' => "UPDATE",
@@ -331,7 +336,7 @@ pub(crate) fn not_supported_error(message: impl Into<String>) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
 
-fn query_without_rows() -> Query {
+fn empty_result_query() -> Query {
     let mut query = crate::statements::setop::empty_query();
     add_qual(&mut query, crate::types::coerce::make_const(Datum::Bool(false), types::BOOL));
     query
@@ -350,7 +355,7 @@ fn check_merge_has_no_rules(relation: &Relation) -> PgResult<()> {
     if relation
         .rules
         .iter()
-        .all(|rule| rule.ev_enabled == 'D' || rule.ev_type == event_code(CommandType::Select))
+        .all(|rule| rule.ev_enabled == 'D' || rule.ev_type == rule_event_code(CommandType::Select))
     {
         return Ok(());
     }
@@ -379,16 +384,17 @@ fn check_fired_rules(
     }
     if lists == 0
         && !query.returning.is_empty()
-        && (fired.is_replaced || !fired.instead_conditions.is_empty())
+        && (fired.is_replaced_by_instead_rule || !fired.instead_conditions.is_empty())
     {
-        let event = event_keyword(event_code(query.command));
+        let event = rule_event_keyword(rule_event_code(query.command));
         return Err(not_supported_error(format!(
             "cannot perform {event} RETURNING on relation \"{}\"",
             relation.name
         ))
         .hint(format!("You need an unconditional ON {event} DO INSTEAD rule with a RETURNING clause.")));
     }
-    let has_update_rule = relation.rules.iter().any(|rule| rule.ev_type == event_code(CommandType::Update));
+    let has_update_rule =
+        relation.rules.iter().any(|rule| rule.ev_type == rule_event_code(CommandType::Update));
     if query.on_conflict.is_some() && (has_update_rule || !fired.actions.is_empty()) {
         return Err(not_supported_error(
             "INSERT with ON CONFLICT clause cannot be used with table that has INSERT or UPDATE rules",

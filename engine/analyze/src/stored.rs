@@ -95,7 +95,7 @@ impl StoredBound {
     /// # Errors
     /// Fails if a constant cannot be serialized.
     pub fn serialize(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
-        serialize_tree(TreeKind::Bound, self, catalog)
+        serialize_tree(TreeKind::PartitionBound, self, catalog)
     }
 
     /// Deserializes a bound, or returns `None` if the text does not hold one.
@@ -103,9 +103,9 @@ impl StoredBound {
     /// # Errors
     /// Fails if the stored text is corrupt.
     pub fn read(text: &str, context: AnalyzeContext<'_>) -> PgResult<Option<Self>> {
-        TreeKind::Bound
+        TreeKind::PartitionBound
             .strip_header(text)
-            .map(|_| context.into_analyzer().read_stored(TreeKind::Bound, text))
+            .map(|_| context.into_analyzer().read_stored(TreeKind::PartitionBound, text))
             .transpose()
     }
 }
@@ -179,7 +179,7 @@ impl Analyzer<'_> {
         if var.attno > entry.columns.len() as i16 {
             return Err(misfit());
         }
-        self.mark_selected(0, var.rt, var.attno);
+        self.mark_column_read(0, var.rt, var.attno);
         Ok(())
     }
 }

@@ -38,7 +38,7 @@ impl<'e> TruthTable<'e> {
             {
                 Some(Self::from_condition(arg))
             }
-            Expr::Call(call) => Self::from_comparison(call),
+            Expr::Call(call) => Self::from_bool_comparison(call),
             _ => None,
         };
         found.unwrap_or(TruthTable { operand: condition, results: [Some(false), Some(true), None] })
@@ -70,7 +70,7 @@ impl<'e> TruthTable<'e> {
     }
 
     /// Whether this condition can be true where `key` has this value.
-    pub fn can_be_true_for(self, key: &Expr, value: Option<bool>) -> bool {
+    pub fn can_be_true_when(self, key: &Expr, value: Option<bool>) -> bool {
         !self.holds_for_all_values(TruthTable::from_condition(key), |own, key| {
             own != Some(true) || key != value
         })
@@ -89,7 +89,7 @@ impl<'e> TruthTable<'e> {
         TruthTable { results: self.results.map(outer), ..self }
     }
 
-    fn from_comparison(call: &'e Call) -> Option<Self> {
+    fn from_bool_comparison(call: &'e Call) -> Option<Self> {
         let compare = bool_comparison(call.proc_oid)?;
         match &call.args[..] {
             [left, Expr::Const { value: Datum::Bool(right), .. }] => {

@@ -336,7 +336,7 @@ pub fn params_to_constants(query: &mut Query, values: &[redoubt_functions::Datum
 
 /// A rewrite callback for inlining a function body. If `node` is a parameter, it is replaced with the caller's
 /// argument. `depth` is the subquery nesting depth of `node` within the body.
-pub fn substitute_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
+pub fn replace_param_with_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
     let Expr::Param { number, ty } = node else { return true };
     let mut arg = args[*number - 1].clone();
     rewrite(&mut arg, 0, &mut |inner, at| {

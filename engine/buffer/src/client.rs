@@ -59,7 +59,7 @@ impl PageVolume for Volume {
     ) -> AppendedRange {
         let reservation = budget.reservation.expect("the budget was reserved from this volume");
         let appended = without_charging(|| Volume::append(self, reservation, changes, stamp));
-        AppendedRange { first: appended.first, cpl: appended.cpl }
+        AppendedRange { first: appended.first_lsn, consistency_point: appended.cpl }
     }
 
     fn vdl(&self) -> Lsn {

@@ -27,7 +27,7 @@ use index::Index;
 /// The number of shards. It is prime, so that page numbers with any regular stride spread over all shards.
 const SHARD_COUNT: usize = 31;
 /// A cache with fewer blocks than this has a single shard.
-const MIN_SHARDED_BLOCKS: usize = 2048;
+const MIN_BLOCKS_FOR_SHARDING: usize = 2048;
 /// How many times a cached page may be read in patched form (an older version plus a stored difference) before the page
 /// is rewritten in full.
 const MAX_PATCHED_READS: u8 = 4;
@@ -66,7 +66,7 @@ pub(crate) struct UnwrittenPage {
 impl FileCache {
     /// Creates the cache with the entries in `saved`, skipping those that do not fit in the capacity.
     pub(crate) fn new(files: CacheFiles, capacity_blocks: usize, saved: &[CachedPage]) -> Self {
-        let count = if capacity_blocks < MIN_SHARDED_BLOCKS { 1 } else { SHARD_COUNT };
+        let count = if capacity_blocks < MIN_BLOCKS_FOR_SHARDING { 1 } else { SHARD_COUNT };
         let mut indexes: Vec<_> =
             (0..count).map(|shard| Index::new(shard, count, capacity_blocks / count)).collect();
         saved.iter().for_each(|page| indexes[page.id.get() as usize % count].restore_entry(page));
@@ -81,7 +81,7 @@ impl FileCache {
     /// minimizes CPU time per buffer pool miss. Otherwise it aims for one short disk read per miss.
     pub(crate) fn set_exceeds_ram(&self, exceeds_memory: bool) {
         if self.exceeds_ram.swap(exceeds_memory, Ordering::Relaxed) != exceeds_memory {
-            self.files.allow_readahead(!exceeds_memory);
+            self.files.set_kernel_readahead(!exceeds_memory);
         }
     }
 
@@ -194,7 +194,7 @@ impl FileCache {
         self.shards.iter().map(|shard| shard.index.lock().entries.len()).sum()
     }
 
-    pub(crate) fn hits(&self) -> u64 {
+    pub(crate) fn hit_count(&self) -> u64 {
         self.shards.iter().map(|shard| shard.hits.load(Ordering::Relaxed)).sum()
     }
 
@@ -217,7 +217,7 @@ mod tests {
         });
         let cache = FileCache::new(
             CacheFiles::new(files.each_ref(), None).expect("opened"),
-            MIN_SHARDED_BLOCKS,
+            MIN_BLOCKS_FOR_SHARDING,
             &Vec::from_iter(pages),
         );
         let forget = |pages: &[u64]| {

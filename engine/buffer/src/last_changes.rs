@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use redoubt_page::{Lsn, PageId};
 
-const LEVEL_BITS: u32 = 12;
-const FANOUT: usize = 1 << LEVEL_BITS;
+const BITS_PER_LEVEL: u32 = 12;
+const FANOUT: usize = 1 << BITS_PER_LEVEL;
 /// The maximum number of radix tree leaves that have one entry per page. That many leaves use 128 MiB of memory and
 /// cover 128 GiB of the volume.
 const MAX_EXACT_LEAVES: usize = 4096;
@@ -40,28 +40,28 @@ impl LastChangeLsns {
             let is_exact = self.leaf_count.fetch_add(1, Ordering::Relaxed) < MAX_EXACT_LEAVES;
             new_empty_level(if is_exact { FANOUT } else { COARSE_LEAF_ENTRIES })
         });
-        Lsn::new(child(leaf, page, 0).load(Ordering::Acquire))
+        Lsn::new(child_for_page(leaf, page, 0).load(Ordering::Acquire))
     }
 
     /// Records a change of the page. The caller must ensure that no other thread can read the page meanwhile.
     #[inline]
     pub(crate) fn record(&self, page: PageId, lsn: Lsn) {
         if let Some(root) = self.root.get()
-            && let Some(upper) = child(root, page, 3).get()
-            && let Some(lower) = child(upper, page, 2).get()
-            && let Some(leaf) = child(lower, page, 1).get()
+            && let Some(upper) = child_for_page(root, page, 3).get()
+            && let Some(lower) = child_for_page(upper, page, 2).get()
+            && let Some(leaf) = child_for_page(lower, page, 1).get()
         {
-            child(leaf, page, 0).store(lsn.get(), Ordering::Release);
+            child_for_page(leaf, page, 0).store(lsn.get(), Ordering::Release);
         }
     }
 }
 
 fn get_or_create_child<T: Default>(level: &Level<T>, page: PageId, height: u32) -> &T {
-    child(level.get_or_init(|| new_empty_level(FANOUT)), page, height)
+    child_for_page(level.get_or_init(|| new_empty_level(FANOUT)), page, height)
 }
 
-fn child<T>(children: &[T], page: PageId, height: u32) -> &T {
-    &children[(page.get() >> (height * LEVEL_BITS)) as usize % FANOUT * children.len() / FANOUT]
+fn child_for_page<T>(children: &[T], page: PageId, height: u32) -> &T {
+    &children[(page.get() >> (height * BITS_PER_LEVEL)) as usize % FANOUT * children.len() / FANOUT]
 }
 
 fn new_empty_level<T: Default>(len: usize) -> Box<[T]> {

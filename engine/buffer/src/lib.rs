@@ -45,8 +45,8 @@ pub use mtr::{LatchHandle, Mtr, last_appended_lsn};
 pub use pool::{Access, BufferPool, BufferState, PoolStats};
 pub use read_ahead::{ColdReadCount, ReadAhead};
 pub use space::{
-    BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, ControlRegister, EVENTS_NODE, EXTENT_PAGES,
-    FIRST_ORDINARY_NODE, Fork, HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,
+    BlockNo, CHANGE_LOG_NODE, COMMIT_TIMESTAMPS_NODE, ControlRegister, EVENT_LOG_NODE, EXTENT_PAGES,
+    FIRST_DYNAMIC_REL_NODE, Fork, HISTORY_NODE, PRELOGGED_SEQUENCES_NODE, PREPARED_TRANSACTIONS_NODE,
     REPLICATION_STATE_NODE, RelKey, RelNode, Relation, ReservedLimit, Space, TABLE_COUNTERS_NODE,
     TRANSACTION_STATUS_NODE, TransactionOutcome, backtrack_start_lsn, pages_in_use, record_backtrack,
     time_mark_us,
@@ -56,5 +56,5 @@ pub use volume::{AppendedRange, LogReservation, PageChange, PageVolume, PendingP
 pub use wait::{WaitEvent, WaitEventSlot};
 pub use wait_totals::WaitTotals;
 
-pub use redoubt_client::{DeferredThrottle, FilteredScan, FreeingSpaceGuard, SessionWrites};
+pub use redoubt_client::{DeferThrottleGuard, FilteredScan, FreeingSpaceGuard, SessionWrites};
 pub use redoubt_page::{Lsn, PageId};

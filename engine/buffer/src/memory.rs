@@ -18,22 +18,22 @@ use crate::volume::{AppendedRange, LogReservation, PageChange, PageVolume};
 /// A volume in memory. Cheap to clone; all clones are the same volume.
 #[derive(Clone, Default)]
 pub struct MemVolume {
-    inner: Arc<Inner>,
+    inner: Arc<MemVolumeInner>,
 }
 
 #[derive(Default)]
-struct Inner {
-    state: Mutex<State>,
+struct MemVolumeInner {
+    state: Mutex<MemVolumeState>,
     vdl_advanced: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct MemVolumeState {
     /// Encoded records, one after the other.
     log: Vec<u8>,
     /// The end offset of each record in `log`, in LSN order: record `lsn` is at index `lsn - 1`.
     record_ends: Vec<usize>,
-    cpls: Vec<Lsn>,
+    consistency_points: Vec<Lsn>,
     pages: FxHashMap<PageId, PageHistory>,
     vdl: Lsn,
     read_floor: Lsn,
@@ -50,12 +50,12 @@ struct PageHistory {
     image: Option<Page>,
 }
 
-impl State {
+impl MemVolumeState {
     fn last_lsn(&self) -> Lsn {
         Lsn::new(self.record_ends.len() as u64)
     }
 
-    fn record(&self, lsn: Lsn) -> RecordRef<'_> {
+    fn record_at(&self, lsn: Lsn) -> RecordRef<'_> {
         let index = usize::try_from(lsn.get() - 1).expect("the log fits into memory");
         let start = if index == 0 { 0 } else { self.record_ends[index - 1] };
         decode_record(&self.log[start..self.record_ends[index]]).expect("what was encoded decodes")
@@ -71,7 +71,7 @@ impl State {
         };
         let from = history.lsns.partition_point(|&lsn| lsn <= page.lsn());
         for &lsn in history.lsns[from..].iter().take_while(|&&lsn| lsn <= at) {
-            apply(&mut page, &self.record(lsn)).expect("the log applies to its own pages");
+            apply(&mut page, &self.record_at(lsn)).expect("the log applies to its own pages");
         }
         page
     }
@@ -94,9 +94,9 @@ impl MemVolume {
         let mut state = self.inner.state.lock();
         state.is_durability_paused = up_to.is_some();
         let limit = up_to.unwrap_or(Lsn::MAX);
-        let reached = state.cpls.partition_point(|&cpl| cpl <= limit);
+        let reached = state.consistency_points.partition_point(|&cpl| cpl <= limit);
         if reached > 0 {
-            state.vdl = state.vdl.max(state.cpls[reached - 1]);
+            state.vdl = state.vdl.max(state.consistency_points[reached - 1]);
         }
         drop(state);
         self.inner.vdl_advanced.notify_all();
@@ -114,8 +114,8 @@ impl MemVolume {
     }
 
     /// Returns all consistency points in order. These are the positions at which a crash can end the log.
-    pub fn cpls(&self) -> Vec<Lsn> {
-        self.inner.state.lock().cpls.clone()
+    pub fn consistency_points(&self) -> Vec<Lsn> {
+        self.inner.state.lock().consistency_points.clone()
     }
 
     /// The pages that any record has changed.
@@ -136,7 +136,7 @@ impl MemVolume {
         let mut page = Page::never_written(id);
         for &lsn in state.pages.get(&id).map_or(&[][..], |history| &history.lsns) {
             if lsn <= at {
-                apply(&mut page, &state.record(lsn)).expect("the log applies to its own pages");
+                apply(&mut page, &state.record_at(lsn)).expect("the log applies to its own pages");
             }
         }
         page
@@ -159,15 +159,23 @@ impl MemVolume {
     /// Simulates a crash: returns a new volume with the log truncated at `cpl`, which must be a consistency point.
     pub fn simulate_crash(&self, cpl: Lsn) -> MemVolume {
         let state = self.inner.state.lock();
-        assert!(cpl == Lsn::ZERO || state.cpls.binary_search(&cpl).is_ok(), "{cpl} is no consistency point");
+        assert!(
+            cpl == Lsn::ZERO || state.consistency_points.binary_search(&cpl).is_ok(),
+            "{cpl} is no consistency point"
+        );
         let records = usize::try_from(cpl.get()).expect("the log fits into memory");
         let bytes = if records == 0 { 0 } else { state.record_ends[records - 1] };
-        let mut left = State {
+        let mut left = MemVolumeState {
             log: state.log[..bytes].to_vec(),
             record_ends: state.record_ends[..records].to_vec(),
-            cpls: state.cpls.iter().copied().take_while(|&point| point <= cpl).collect(),
+            consistency_points: state
+                .consistency_points
+                .iter()
+                .copied()
+                .take_while(|&point| point <= cpl)
+                .collect(),
             vdl: cpl,
-            ..State::default()
+            ..MemVolumeState::default()
         };
         for (&id, history) in &state.pages {
             let lsns: Vec<_> = history.lsns.iter().copied().take_while(|&lsn| lsn <= cpl).collect();
@@ -175,7 +183,9 @@ impl MemVolume {
                 left.pages.insert(id, PageHistory { lsns, image: None });
             }
         }
-        MemVolume { inner: Arc::new(Inner { state: Mutex::new(left), vdl_advanced: Condvar::new() }) }
+        MemVolume {
+            inner: Arc::new(MemVolumeInner { state: Mutex::new(left), vdl_advanced: Condvar::new() }),
+        }
     }
 }
 
@@ -243,13 +253,13 @@ impl PageVolume for MemVolume {
             state.record_ends.push(state.log.len());
             stamp(i, lsn);
         }
-        let cpl = state.last_lsn();
-        state.cpls.push(cpl);
+        let consistency_point = state.last_lsn();
+        state.consistency_points.push(consistency_point);
         if !state.is_durability_paused && !state.is_fenced {
-            state.vdl = cpl;
+            state.vdl = consistency_point;
             self.inner.vdl_advanced.notify_all();
         }
-        AppendedRange { first, cpl }
+        AppendedRange { first, consistency_point }
     }
 
     fn vdl(&self) -> Lsn {

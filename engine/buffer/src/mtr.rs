@@ -30,17 +30,17 @@ pub struct LatchHandle(usize);
 /// happens during another panic, the process aborts, which is the only safe outcome.
 pub struct Mtr<'p> {
     pool: &'p BufferPool,
-    budget: Option<LogReservation>,
-    budget_bytes: usize,
-    budget_records: usize,
-    ops_bytes: usize,
+    log_reservation: Option<LogReservation>,
+    reserved_bytes: usize,
+    reserved_records: usize,
+    operation_bytes: usize,
     pages: Vec<LatchedPage>,
     /// The changes of each page. The first `change_count` entries belong to this MTR. The rest are kept so that the
     /// next MTR can reuse their allocations.
     changes: Vec<PageChange>,
     change_count: usize,
     /// Whether the commit checks that redo reproduces the changed pages.
-    checks_redo: bool,
+    is_redo_check_enabled: bool,
 }
 
 struct LatchedPage {
@@ -66,7 +66,7 @@ thread_local! {
 
 /// Reserves log space for a mini-transaction that has to wait for the throttle or for free log space.
 #[cold]
-fn wait_for_budget(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<LogReservation> {
+fn wait_for_log_reservation(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<LogReservation> {
     if is_admission_overdue() {
         pool.wait_for_admission()?;
         if let Some(budget) = pool.volume().try_reserve(records, bytes)? {
@@ -86,19 +86,19 @@ impl<'p> Mtr<'p> {
         let (records, bytes) = (max_records as u32, max_bytes as u32);
         let budget = match volume.try_reserve(records, bytes)? {
             Some(budget) => budget,
-            None => wait_for_budget(pool, records, bytes)?,
+            None => wait_for_log_reservation(pool, records, bytes)?,
         };
         let (pages, changes) = SPARE_VECTORS.with(|spare| mem::take(&mut *spare.borrow_mut()));
         Ok(Self {
             pool,
-            budget: Some(budget),
-            budget_bytes: max_bytes,
-            budget_records: max_records,
-            ops_bytes: 0,
+            log_reservation: Some(budget),
+            reserved_bytes: max_bytes,
+            reserved_records: max_records,
+            operation_bytes: 0,
             pages,
             changes,
             change_count: 0,
-            checks_redo: pool.checks_redo(),
+            is_redo_check_enabled: pool.is_redo_check_enabled(),
         })
     }
 
@@ -146,14 +146,14 @@ impl<'p> Mtr<'p> {
     pub fn change(&mut self, page: LatchHandle, op: &Op<'_>) {
         let latched = &mut self.pages[page.0];
         let image = &mut latched.latch.as_mut().expect("the page was released").guard;
-        if self.checks_redo && latched.before_image.is_none() {
+        if self.is_redo_check_enabled && latched.before_image.is_none() {
             latched.before_image = Some((**image).clone());
         }
         let change = match latched.change_index {
             Some(change) => change,
             None => {
                 assert!(
-                    self.change_count < self.budget_records,
+                    self.change_count < self.reserved_records,
                     "the MTR changes more pages than it reserved"
                 );
                 if self.change_count == self.changes.len() {
@@ -173,8 +173,8 @@ impl<'p> Mtr<'p> {
         let ops = &mut self.changes[change].ops;
         let len_before = ops.len_bytes();
         ops.push(op);
-        self.ops_bytes += ops.len_bytes() - len_before;
-        assert!(self.ops_bytes <= self.budget_bytes, "the MTR has more bytes than it reserved");
+        self.operation_bytes += ops.len_bytes() - len_before;
+        assert!(self.operation_bytes <= self.reserved_bytes, "the MTR has more bytes than it reserved");
     }
 
     /// Inserts an item without shifting slots. Logs the item as a delta against the one in `source_slot` if the delta
@@ -210,8 +210,8 @@ impl<'p> Mtr<'p> {
     }
 
     /// Bytes of operations recorded so far.
-    pub fn ops_bytes(&self) -> usize {
-        self.ops_bytes
+    pub fn operation_bytes(&self) -> usize {
+        self.operation_bytes
     }
 
     /// Appends the records, sets the page LSNs, releases the latches, and returns the consistency point. If nothing was
@@ -226,8 +226,8 @@ impl<'p> Mtr<'p> {
         if self.change_count == 0 {
             return Lsn::ZERO;
         }
-        let budget = self.budget.take().expect("an MTR commits once");
-        self.log_inherited_as_full_images(&budget);
+        let budget = self.log_reservation.take().expect("an MTR commits once");
+        self.log_inherited_pages_as_full_images(&budget);
         let mut on_cpl = Some(on_cpl);
         let (pages, used) = (&mut self.pages, self.change_count);
         let appended = self.pool.volume().append(budget, &mut self.changes[..used], &mut |index, lsn| {
@@ -243,15 +243,15 @@ impl<'p> Mtr<'p> {
             }
         });
         assert!(on_cpl.is_none(), "the volume stamps every record");
-        if self.checks_redo {
+        if self.is_redo_check_enabled {
             self.check_against_redo();
         }
         self.pool.count_mtr();
         UsageCounter::RedoRecords.record(self.change_count as u64);
-        UsageCounter::RedoBytes.record(self.ops_bytes as u64);
+        UsageCounter::RedoBytes.record(self.operation_bytes as u64);
         self.clear_changes();
-        LAST_APPENDED_LSN.set(appended.cpl);
-        appended.cpl
+        LAST_APPENDED_LSN.set(appended.consistency_point);
+        appended.consistency_point
     }
 
     #[inline]

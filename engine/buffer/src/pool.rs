@@ -74,12 +74,12 @@ pub(crate) struct PoolInner {
     pages_fetched: AtomicU64,
     pages_evicted: AtomicU64,
     counters: StripedCounters,
-    checks_redo: AtomicBool,
+    is_redo_check_enabled: AtomicBool,
     round_trips: AtomicU64,
     completion_thread: fetch_ahead::CompletionThread,
     file_cache: OnceLock<FileCache>,
     written_page_limit: AtomicU64,
-    replay: replay::Replay,
+    replay: replay::ReplayState,
     last_changes: LastChangeLsns,
 }
 
@@ -106,7 +106,7 @@ struct Shard {
 #[derive(Default)]
 struct PageTable {
     slot_by_page: FxHashMap<PageId, usize>,
-    slots: Vec<Slot>,
+    slots: Vec<PoolEntry>,
     clock_hand: usize,
     fetches_in_flight: FxHashMap<PageId, Arc<InFlightFetch>>,
     /// The ring of pages that large scans reuse: those loaded with [`Access::Once`] since the page table became full,
@@ -114,7 +114,7 @@ struct PageTable {
     scan_ring: VecDeque<PageId>,
 }
 
-struct Slot {
+struct PoolEntry {
     id: PageId,
     frame: Frame,
     usage_count: AtomicU8,
@@ -125,7 +125,7 @@ struct Slot {
     was_accessed: AtomicBool,
 }
 
-impl Slot {
+impl PoolEntry {
     /// Pins the page. If it was prefetched, the first thread that pins it counts a block read in its usage statistics.
     #[inline]
     fn pin(&self) -> PinnedPage {
@@ -141,7 +141,7 @@ impl Slot {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolStats {
     /// Pages in memory now.
-    pub pages: usize,
+    pub cached_pages: usize,
     /// Page requests served from memory.
     pub hits: u64,
     /// Pages fetched from the volume.
@@ -184,12 +184,12 @@ impl BufferPool {
                 pages_fetched: AtomicU64::new(0),
                 pages_evicted: AtomicU64::new(0),
                 counters: StripedCounters::default(),
-                checks_redo: AtomicBool::new(true),
+                is_redo_check_enabled: AtomicBool::new(true),
                 round_trips: AtomicU64::new(0),
                 completion_thread: OnceLock::new(),
                 file_cache: OnceLock::new(),
                 written_page_limit: AtomicU64::new(0),
-                replay: replay::Replay::default(),
+                replay: replay::ReplayState::default(),
             }),
         }
     }
@@ -203,12 +203,12 @@ impl BufferPool {
     /// to the pages' before-images and compares the result with the changed pages byte by byte. This costs two copies
     /// of each changed page.
     pub fn set_checks_redo(&self, checks_redo: bool) {
-        self.inner.checks_redo.store(checks_redo, Ordering::Relaxed);
+        self.inner.is_redo_check_enabled.store(checks_redo, Ordering::Relaxed);
     }
 
     #[inline]
-    pub(crate) fn checks_redo(&self) -> bool {
-        self.inner.checks_redo.load(Ordering::Relaxed)
+    pub(crate) fn is_redo_check_enabled(&self) -> bool {
+        self.inner.is_redo_check_enabled.load(Ordering::Relaxed)
     }
 
     /// Returns the underlying volume.
@@ -319,12 +319,12 @@ impl BufferPool {
     /// Returns the pool's statistics.
     pub fn stats(&self) -> PoolStats {
         PoolStats {
-            pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
+            cached_pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
             hits: self.inner.counters.stripe_values(HITS_COUNTER).sum(),
             pages_fetched: self.inner.pages_fetched.load(Ordering::Relaxed),
             round_trips: self.inner.round_trips.load(Ordering::Relaxed),
             file_cache_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
-            file_cache_hits: self.inner.file_cache.get().map_or(0, FileCache::hits),
+            file_cache_hits: self.inner.file_cache.get().map_or(0, FileCache::hit_count),
             pages_evicted: self.inner.pages_evicted.load(Ordering::Relaxed),
             mtr_count: self.inner.counters.stripe_values(MTRS_COUNTER).sum(),
         }
@@ -407,7 +407,7 @@ impl BufferPool {
         let fetching = FetchRegistrationGuard {
             pool: self,
             id,
-            buffers_records: self.start_buffering_records(id),
+            is_buffering_records: self.start_buffering_records(id),
             is_prefetch: false,
         };
         if let Some(page) = self
@@ -441,7 +441,8 @@ impl BufferPool {
         access: Access,
     ) -> PgResult<Frame> {
         let (shard, id) = (self.shard(fetching.id), fetching.id);
-        let mut core = std::mem::take(&mut fetching.buffers_records).then(|| self.inner.replay.core.lock());
+        let mut core = std::mem::take(&mut fetching.is_buffering_records)
+            .then(|| self.inner.replay.state_machine.lock());
         core.iter_mut().try_for_each(|core| core.finish_fetch(&mut page)).map_err(replay::replay_error)?;
         let table = shard.table.write();
         assert!(
@@ -454,7 +455,7 @@ impl BufferPool {
         Ok(frame)
     }
 
-    fn next_round_trip(&self) -> u64 {
+    fn next_round_trip_number(&self) -> u64 {
         self.inner.round_trips.load(Ordering::Relaxed) + 1
     }
 
@@ -462,7 +463,7 @@ impl BufferPool {
         let mut points = self.inner.read_points.lock();
         let lsn = self.vdl().max(self.inner.replay.applied_lsn());
         *points.in_flight.entry(lsn).or_insert(0) += 1;
-        ReadPoint { lsn, round_trip_number: self.next_round_trip() }
+        ReadPoint { lsn, round_trip_number: self.next_round_trip_number() }
     }
 
     fn end_read(&self, ReadPoint { lsn, round_trip_number }: ReadPoint, pages: usize) {
@@ -487,7 +488,7 @@ impl BufferPool {
         access: Access,
         is_ahead: bool,
     ) {
-        let slot = Slot {
+        let slot = PoolEntry {
             id,
             frame,
             usage_count: AtomicU8::new(0),
@@ -531,7 +532,7 @@ impl BufferPool {
     /// Handles a page's eviction: records its newest version in the file cache, and invalidates its copy for unlatched
     /// reads. Both must happen before the page can be loaded again. So this must be called for every evicted page,
     /// under the page table's lock.
-    fn finish_eviction(&self, slot: Slot) -> Option<UnwrittenPage> {
+    fn finish_eviction(&self, slot: PoolEntry) -> Option<UnwrittenPage> {
         self.inner.pages_evicted.fetch_add(1, Ordering::Relaxed);
         let page = Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner().page;
         let cache = self.inner.file_cache.get()?;

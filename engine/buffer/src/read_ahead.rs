@@ -6,7 +6,7 @@ use std::cell::Cell;
 use crate::BufferPool;
 
 const FIRST_WINDOW: usize = 4;
-const MAX_WINDOW: usize = 256;
+const MAX_READ_AHEAD_WINDOW: usize = 256;
 /// A read-ahead window is at most the pool's capacity divided by this number, because prefetched pages must stay in the
 /// pool until they are read.
 const POOL_FRACTION_DIVISOR: usize = 64;
@@ -50,7 +50,7 @@ pub struct ReadAhead {
 impl ReadAhead {
     /// Returns the largest read-ahead window, for a scan that is certain to read to its end.
     pub fn max_window(pool: &BufferPool) -> usize {
-        (pool.capacity_pages() / POOL_FRACTION_DIVISOR).clamp(1, MAX_WINDOW)
+        (pool.capacity_pages() / POOL_FRACTION_DIVISOR).clamp(1, MAX_READ_AHEAD_WINDOW)
     }
 
     /// Grows the read-ahead window after a cache miss, and returns how many of the next items to prefetch. The first

@@ -88,7 +88,7 @@ impl RelKey {
 }
 
 /// The storage number of the relation with the transaction status pages. This crate defines several reserved numbers
-/// below [`FIRST_ORDINARY_NODE`], and this is the first of them.
+/// below [`FIRST_DYNAMIC_REL_NODE`], and this is the first of them.
 pub const TRANSACTION_STATUS_NODE: RelNode = RelNode(1);
 /// The storage number of the relation with the records of prepared transactions.
 pub const PREPARED_TRANSACTIONS_NODE: RelNode = RelNode(2);
@@ -103,12 +103,12 @@ pub const PRELOGGED_SEQUENCES_NODE: RelNode = RelNode(8);
 /// The storage number of the console's load history.
 pub const HISTORY_NODE: RelNode = RelNode(9);
 /// The storage number of the console's event log.
-pub const EVENTS_NODE: RelNode = RelNode(10);
+pub const EVENT_LOG_NODE: RelNode = RelNode(10);
 /// The storage number of the relation with the commit timestamps.
 pub const COMMIT_TIMESTAMPS_NODE: RelNode = RelNode(12);
 /// The first relation storage number that is assigned dynamically. Lower numbers are assigned statically, in this crate
 /// and in the catalog's bootstrap data.
-pub const FIRST_ORDINARY_NODE: u32 = 16384;
+pub const FIRST_DYNAMIC_REL_NODE: u32 = 16384;
 
 /// The space allocator of one volume.
 pub struct Space {
@@ -353,7 +353,7 @@ impl Space {
         kind: PageKind,
         special: &[u8],
     ) -> PgResult<(BlockNo, PinnedPage)> {
-        let _deferred = crate::DeferredThrottle::begin();
+        let _deferred = crate::DeferThrottleGuard::begin();
         let _tail = relation.extension_lock.lock();
         let block = relation.nblocks();
         let fresh = extents::ensure_extent(self, relation, block)?;
@@ -402,7 +402,7 @@ impl Space {
     }
 
     /// The first page of an extent.
-    fn first_page(extent: u64) -> PageId {
+    fn extent_first_page(extent: u64) -> PageId {
         PageId::new(extent * EXTENT_PAGES)
     }
 }

@@ -33,7 +33,7 @@ impl StripedCounters {
         let part = self.thread_counter(index);
         let (seen, before) = (part.load(Ordering::Relaxed), part.fetch_add(amount, Ordering::Relaxed));
         if seen != before {
-            self.change_stripe();
+            self.switch_thread_stripe();
         }
         before
     }
@@ -59,7 +59,7 @@ impl StripedCounters {
     }
 
     #[cold]
-    fn change_stripe(&self) {
+    fn switch_thread_stripe(&self) {
         static NEXT_STRIPE: AtomicUsize = AtomicUsize::new(1);
         self.extra_stripes.get_or_init(|| (0..STRIPE_COUNT).map(|_| Stripe::default()).collect());
         THREAD_STRIPE.set(NEXT_STRIPE.fetch_add(1, Ordering::Relaxed) % STRIPE_COUNT);
@@ -75,7 +75,7 @@ mod tests {
         let counters = StripedCounters::default();
         for _ in 0..2 * STRIPE_COUNT {
             counters.add(1, 3);
-            counters.change_stripe();
+            counters.switch_thread_stripe();
         }
         assert_eq!(counters.stripe_values(1).sum::<u64>(), 6 * STRIPE_COUNT as u64);
         counters.set(1, 5);

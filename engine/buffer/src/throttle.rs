@@ -4,7 +4,7 @@
 //! A session waits only where it holds no latch and no shared mutex: before it changes a row or an index entry, and
 //! after a transaction. Code that writes a megabyte without reaching such a point waits in [`BufferPool::begin_mtr`].
 
-use redoubt_client::{DeferredThrottle, needs_throttle_admission, throttle_between_transactions};
+use redoubt_client::{DeferThrottleGuard, needs_throttle_admission, throttle_between_transactions};
 use redoubt_error::PgResult;
 
 use crate::WaitEvent;
@@ -26,9 +26,9 @@ impl BufferPool {
     ///
     /// # Errors
     /// See [`BufferPool::throttle`].
-    pub fn throttle_then_defer(&self) -> PgResult<DeferredThrottle> {
+    pub fn throttle_then_defer(&self) -> PgResult<DeferThrottleGuard> {
         self.throttle()?;
-        Ok(DeferredThrottle::begin())
+        Ok(DeferThrottleGuard::begin())
     }
 
     /// Whether [`BufferPool::throttle`] would wait. It lets callers skip optional writes.

@@ -60,7 +60,7 @@ pub enum UsageCounter {
     /// Time waiting for blocks from storage or the file cache.
     BlockReadUs,
     /// The time spent executing statements.
-    ActiveUs,
+    StatementTimeUs,
     /// The time spent idle between the statements of a transaction.
     IdleInTransactionUs,
     /// The time for which sessions were connected.
@@ -157,7 +157,7 @@ impl RelationReadStats {
     #[inline]
     pub fn record(&self, count: UsageCounter, amount: u64) {
         count.record(amount);
-        self.add(count, amount);
+        self.add_to_relation_only(count, amount);
     }
 
     /// Runs `pin` and, if it succeeds, counts the block: as a read if the pool recorded a read meanwhile, otherwise as
@@ -167,7 +167,7 @@ impl RelationReadStats {
         let before = UsageCounter::BlocksRead.thread_total();
         pin().inspect(|_| match UsageCounter::BlocksRead.thread_total() == before {
             true => self.record(UsageCounter::BlocksHit, 1),
-            false => self.add(UsageCounter::BlocksRead, 1),
+            false => self.add_to_relation_only(UsageCounter::BlocksRead, 1),
         })
     }
 
@@ -183,18 +183,18 @@ impl RelationReadStats {
     }
 
     /// Returns the time of the latest scan.
-    pub fn last_scan_us(&self) -> Option<i64> {
+    pub fn last_scan_at_us(&self) -> Option<i64> {
         self.0.stripe_values(LAST_SCAN_INDEX).map(u64::cast_signed).max().filter(|time_us| *time_us != 0)
     }
 
     /// Replaces these statistics with those of `other`.
     pub fn copy_from(&self, other: &RelationReadStats) {
         (0..NUM_RELATION_COUNTERS).for_each(|index| self.0.set(index, other.0.stripe_values(index).sum()));
-        self.0.set(LAST_SCAN_INDEX, other.last_scan_us().unwrap_or(0).cast_unsigned());
+        self.0.set(LAST_SCAN_INDEX, other.last_scan_at_us().unwrap_or(0).cast_unsigned());
     }
 
     #[inline]
-    fn add(&self, count: UsageCounter, amount: u64) {
+    fn add_to_relation_only(&self, count: UsageCounter, amount: u64) {
         self.0.add(count as usize, amount);
     }
 }

@@ -29,7 +29,7 @@ pub struct AppendedRange {
     /// The LSN of the mini-transaction's first record.
     pub first: Lsn,
     /// The LSN of the mini-transaction's last record, which is its consistency point.
-    pub cpl: Lsn,
+    pub consistency_point: Lsn,
 }
 
 /// A closure that waits for requested pages and returns them in request order.

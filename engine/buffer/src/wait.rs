@@ -130,7 +130,7 @@ impl WaitEventSlot {
     }
 
     /// Publishes this thread's wait events in this slot while `run` runs.
-    pub fn with_current_thread<T>(&self, run: impl FnOnce() -> T) -> T {
+    pub fn publish_waits_during<T>(&self, run: impl FnOnce() -> T) -> T {
         let outer = CURRENT_SLOT.replace(Some(self.clone()));
         let result = run();
         CURRENT_SLOT.set(outer);

@@ -78,10 +78,10 @@ fn parse_data_file(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {
 
 /// Fills in Redoubt's own body for a built-in SQL-language function.
 fn fill_function_body(row: &mut [Datum]) {
-    const PROLANG: usize = 4;
+    const PROLANG_POSITION: usize = 4;
     const PROSRC: usize = 25;
     assert_eq!(PgProc::CATALOG.columns[PROSRC].0, "prosrc");
-    if let (Datum::Oid(oid), Datum::Oid(SQL_LANGUAGE)) = (&row[0], &row[PROLANG]) {
+    if let (Datum::Oid(oid), Datum::Oid(SQL_LANGUAGE)) = (&row[0], &row[PROLANG_POSITION]) {
         row[PROSRC] = Datum::text(sql_body(*oid).expect("every SQL function has a body"));
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct OidAllocator {
 #[derive(Debug, Default)]
 struct ReservedOids {
     oids: Range<Oid>,
-    has_wrapped: bool,
+    has_counter_wrapped: bool,
     /// For each database, the reserved OIDs that are already in use and must be skipped.
     used_oids_by_database: BTreeMap<Oid, BTreeSet<Oid>>,
 }
@@ -74,13 +74,13 @@ impl ReservedOids {
         )?;
         Ok(Self {
             oids: first..first + OIDS_PER_RESERVATION,
-            has_wrapped: wraps > 0,
+            has_counter_wrapped: wraps > 0,
             used_oids_by_database: BTreeMap::new(),
         })
     }
 
     fn last_used_oid(&mut self, store: &PageStore<'_>, wanted: Range<Oid>) -> PgResult<Option<Oid>> {
-        if !self.has_wrapped {
+        if !self.has_counter_wrapped {
             return Ok(None);
         }
         let in_use = match self.used_oids_by_database.entry(store.session().database()) {

@@ -212,7 +212,7 @@ impl CatalogView<'_> {
         schemas
     }
 
-    fn routine_schemas(&self, schema: Option<String>, path: &[Oid]) -> Vec<Oid> {
+    fn routine_search_schemas(&self, schema: Option<String>, path: &[Oid]) -> Vec<Oid> {
         if schema.is_some() {
             self.schemas_to_search(schema, path)
         } else {
@@ -244,7 +244,7 @@ impl CatalogView<'_> {
         name: &str,
         path: &[Oid],
     ) -> PgResult<Vec<Arc<PgProc>>> {
-        let schemas = self.routine_schemas(schema, path);
+        let schemas = self.routine_search_schemas(schema, path);
         let all = self.procs_for_path(name, &schemas)?;
         let mut found: Vec<Arc<PgProc>> = Vec::new();
         for schema in schemas {
@@ -265,7 +265,7 @@ impl CatalogView<'_> {
     ) -> PgResult<Vec<Arc<PgOperator>>> {
         let all = self.operators_by_name(name)?;
         let mut found: Vec<Arc<PgOperator>> = Vec::new();
-        for schema in self.routine_schemas(schema, path) {
+        for schema in self.routine_search_schemas(schema, path) {
             for row in all.iter().filter(|row| row.oprnamespace == schema) {
                 let same =
                     |known: &Arc<PgOperator>| (known.oprleft, known.oprright) == (row.oprleft, row.oprright);

@@ -147,12 +147,12 @@ impl Relation {
             class,
         };
         if !matches!(relation.kind, 'i' | 'I' | 'c') {
-            relation.load_related_rows(store, &key)?;
+            relation.load_dependent_catalog_rows(store, &key)?;
         }
         Ok(Some(relation))
     }
 
-    fn load_related_rows(&mut self, store: &dyn Store, key: &[Datum]) -> PgResult<()> {
+    fn load_dependent_catalog_rows(&mut self, store: &dyn Store, key: &[Datum]) -> PgResult<()> {
         let constraints: Vec<PgConstraint> = probe_rows_without_ids(store, index::CONSTRAINT_CONRELID, key)?;
         self.constraints = sorted_by_name(constraints, |row| row.conname.clone());
         if self.attributes.iter().any(|a| a.atthasdef) {

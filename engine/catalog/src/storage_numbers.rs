@@ -9,7 +9,7 @@ use crate::feature_tables::CONFORMANCE_TABLES;
 use crate::index_oids;
 use crate::rows::PgClass;
 use crate::system::system_catalogs;
-use redoubt_buffer::{FIRST_ORDINARY_NODE, RelNode};
+use redoubt_buffer::{FIRST_DYNAMIC_REL_NODE, RelNode};
 use redoubt_functions::Oid;
 use redoubt_version::PerVersion;
 use std::ops::Range;
@@ -88,7 +88,7 @@ fn filenode(class: &PgClass) -> u32 {
 }
 
 fn is_system_filenode(number: u32) -> bool {
-    number < FIRST_ORDINARY_NODE && SYSTEM_RELATIONS.binary_search(&number).is_ok()
+    number < FIRST_DYNAMIC_REL_NODE && SYSTEM_RELATIONS.binary_search(&number).is_ok()
 }
 
 /// Returns the OIDs of the system relations that are not shared. Each database has its own copy of them.
@@ -114,6 +114,6 @@ mod tests {
         }
         assert_eq!(system_rel_node(TEMPLATE1, 1259), RelNode(1259));
         assert_eq!(system_rel_node(0, 1260), RelNode(1260));
-        assert!(seen.iter().all(|RelNode(n)| *n < FIRST_ORDINARY_NODE || (20_000..21_024).contains(n)));
+        assert!(seen.iter().all(|RelNode(n)| *n < FIRST_DYNAMIC_REL_NODE || (20_000..21_024).contains(n)));
     }
 }

@@ -72,7 +72,7 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
         upgrade.find_dropped_extensions()?;
         for ((name, followed), rows) in COMPARED_CATALOGS.iter().zip(&rows) {
             let catalog = catalog_by_name(name);
-            rows.iter().try_for_each(|fact| upgrade.sync_row(catalog, followed, fact))?;
+            rows.iter().try_for_each(|fact| upgrade.sync_initial_row(catalog, followed, fact))?;
         }
         upgrade.add_object_metadata()?;
     }
@@ -109,7 +109,7 @@ impl DatabaseUpgrade<'_> {
         Ok(())
     }
 
-    fn sync_row(
+    fn sync_initial_row(
         &mut self,
         catalog: &'static SystemCatalog,
         followed: &[&str],

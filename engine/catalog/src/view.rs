@@ -155,14 +155,14 @@ impl SessionCatalog {
     }
 
     /// Records a label that the transaction added to an enum type.
-    pub fn record_new_label(&self, label: Oid) {
-        self.local.state.lock().new_labels.push(label);
+    pub fn record_new_enum_label(&self, label: Oid) {
+        self.local.state.lock().new_enum_labels.push(label);
     }
 
     /// Whether the enum label was added by the current transaction. The addition could still be rolled back, so the
     /// label must not be used yet.
-    pub fn is_new_label(&self, label: Oid) -> bool {
-        self.has_changes() && self.local.state.lock().new_labels.contains(&label)
+    pub fn is_new_enum_label(&self, label: Oid) -> bool {
+        self.has_changes() && self.local.state.lock().new_enum_labels.contains(&label)
     }
 
     /// Clears the transaction's private cache after a rollback to a savepoint, which may have undone some of its
@@ -200,7 +200,7 @@ impl SessionCatalog {
             let mut local = self.local.state.lock();
             local.changed_keys.clear();
             local.changed_keys.shrink_to(RETAINED_CAPACITY);
-            local.new_labels.clear();
+            local.new_enum_labels.clear();
             local.new_enums.clear();
             local.clear_results();
             self.local.has_changes.store(false, Ordering::Release);
@@ -227,22 +227,22 @@ struct LocalCatalog {
     /// A counter that is incremented whenever the set of uncommitted catalog changes visible to this session's
     /// transaction changes.
     generation: AtomicU64,
-    state: Mutex<LocalState>,
+    state: Mutex<TransactionCatalogState>,
 }
 
 #[derive(Debug, Default)]
-struct LocalState {
+struct TransactionCatalogState {
     changed_keys: HashSet<Key, FxBuildHasher>,
     /// The lookup results that are cached only for this transaction, each with the LSN of the snapshot it was read
     /// with. The LSN is needed because other transactions may change the same object; for example, two can create
     /// indexes on a table concurrently.
     results: HashMap<Key, (Lsn, LookupResult), FxBuildHasher>,
     /// The labels that the transaction has added to enum types.
-    new_labels: Vec<Oid>,
+    new_enum_labels: Vec<Oid>,
     new_enums: Vec<Oid>,
 }
 
-impl LocalState {
+impl TransactionCatalogState {
     fn clear_results(&mut self) {
         self.results.clear();
         if self.results.capacity() > 2 * RETAINED_CAPACITY {

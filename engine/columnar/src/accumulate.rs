@@ -110,7 +110,7 @@ impl GroupsAccumulator for CountAccumulator {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        state_per_row(CountAccumulator::new(self.skips_nulls), values, filter)
+        partial_state_per_row(CountAccumulator::new(self.skips_nulls), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -120,7 +120,7 @@ impl GroupsAccumulator for CountAccumulator {
 
 /// Returns one partial state per input row. DataFusion uses this when partial aggregation would not reduce the row
 /// count.
-pub(crate) fn state_per_row(
+pub(crate) fn partial_state_per_row(
     mut accumulator: impl GroupsAccumulator,
     values: &[ArrayRef],
     filter: Option<&BooleanArray>,
@@ -211,7 +211,7 @@ impl GroupsAccumulator for IntegerSumAccumulator {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        state_per_row(IntegerSumAccumulator::new(self.result_repr), values, filter)
+        partial_state_per_row(IntegerSumAccumulator::new(self.result_repr), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -295,7 +295,7 @@ impl GroupsAccumulator for IntegerAvgAccumulator {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        state_per_row(IntegerAvgAccumulator::new(), values, filter)
+        partial_state_per_row(IntegerAvgAccumulator::new(), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -337,7 +337,7 @@ impl MinMaxAccumulator {
                 };
                 if better {
                     let replaced = std::mem::replace(&mut self.extreme_values[group], Datum::text(text));
-                    self.text_bytes = self.text_bytes + text.len() - text_bytes(&replaced);
+                    self.text_bytes = self.text_bytes + text.len() - text_byte_len(&replaced);
                 }
             }
             return Ok(());
@@ -389,7 +389,7 @@ impl GroupsAccumulator for MinMaxAccumulator {
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let best = take_states(&mut self.extreme_values, to);
-        self.text_bytes -= best.iter().map(text_bytes).sum::<usize>();
+        self.text_bytes -= best.iter().map(text_byte_len).sum::<usize>();
         let mut builder = ColumnBuilder::new(self.repr, best.len());
         best.iter().try_for_each(|value| builder.push(value)).map_err(to_datafusion)?;
         Ok(builder.finish())
@@ -400,7 +400,7 @@ impl GroupsAccumulator for MinMaxAccumulator {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        state_per_row(MinMaxAccumulator::new(self.repr, self.is_max), values, filter)
+        partial_state_per_row(MinMaxAccumulator::new(self.repr, self.is_max), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -408,7 +408,7 @@ impl GroupsAccumulator for MinMaxAccumulator {
     }
 }
 
-fn text_bytes(value: &Datum) -> usize {
+fn text_byte_len(value: &Datum) -> usize {
     if let Datum::Text(text) = value { text.len() } else { 0 }
 }
 
@@ -434,7 +434,7 @@ impl FirstValueAccumulator {
         for (row, &group) in groups.iter().enumerate() {
             if self.values[group].is_none() && passes_filter(filter, row) {
                 let value = reader.get(row)?;
-                self.bytes += text_bytes(&value);
+                self.bytes += text_byte_len(&value);
                 self.values[group] = Some(value);
             }
         }
@@ -468,7 +468,7 @@ impl GroupsAccumulator for FirstValueAccumulator {
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
         let values = take_states(&mut self.values, to);
-        self.bytes -= values.iter().flatten().map(text_bytes).sum::<usize>();
+        self.bytes -= values.iter().flatten().map(text_byte_len).sum::<usize>();
         let mut builder = ColumnBuilder::new(self.repr, values.len());
         for value in &values {
             builder.push(value.as_ref().unwrap_or(&Datum::Null)).map_err(to_datafusion)?;
@@ -478,7 +478,7 @@ impl GroupsAccumulator for FirstValueAccumulator {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        state_per_row(FirstValueAccumulator::new(self.repr), values, filter)
+        partial_state_per_row(FirstValueAccumulator::new(self.repr), values, filter)
     }
 
     fn size(&self) -> usize {

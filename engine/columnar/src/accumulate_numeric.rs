@@ -6,7 +6,7 @@
 //! are partitioned.
 
 use crate::accumulate::{
-    numeric_average, passes_filter, state_per_row, sum_at, sums_array, take_states, to_bigint,
+    numeric_average, partial_state_per_row, passes_filter, sum_at, sums_array, take_states, to_bigint,
 };
 use crate::error::to_datafusion;
 use crate::numeric_kernels::align_scales;
@@ -235,7 +235,7 @@ impl GroupsAccumulator for NumericSumAccumulator {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        state_per_row(NumericSumAccumulator::new(self.is_average), values, filter)
+        partial_state_per_row(NumericSumAccumulator::new(self.is_average), values, filter)
     }
 
     fn size(&self) -> usize {

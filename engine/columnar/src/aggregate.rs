@@ -269,17 +269,17 @@ impl fmt::Debug for SingleGroupAccumulator {
     }
 }
 
-fn single_group_indices(values: &[ArrayRef]) -> Vec<usize> {
+fn all_rows_in_group_zero(values: &[ArrayRef]) -> Vec<usize> {
     vec![0; values.first().map_or(0, |array| array.len())]
 }
 
 impl Accumulator for SingleGroupAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.inner_mut()?.update_batch(values, &single_group_indices(values), None, 1)
+        self.inner_mut()?.update_batch(values, &all_rows_in_group_zero(values), None, 1)
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.inner_mut()?.merge_batch(states, &single_group_indices(states), 1)
+        self.inner_mut()?.merge_batch(states, &all_rows_in_group_zero(states), 1)
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {

@@ -4,7 +4,7 @@
 use crate::cache_file::{self, FileColumn};
 use crate::packed::PackedColumn;
 use crate::repr::Repr;
-use crate::row_group_version::{RowGroupVersion, ScanView};
+use crate::row_group_version::{RowGroupVersion, ScanBlockValidity};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use redoubt_access::{Heap, TableId};
@@ -22,8 +22,8 @@ const EVICT_AFTER_IDLE: Duration = Duration::from_secs(60);
 /// How long after a table's last scan its cached columns are still refreshed in idle time.
 const REFRESH_WINDOW_AFTER_SCAN: Duration = Duration::from_secs(3600);
 /// The cache file is considered full when it has less free space than this.
-const MIN_FILE_FREE_BYTES: usize = 1 << 20;
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const FILE_FULL_BELOW_FREE_BYTES: usize = 1 << 20;
+const EVICTION_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The process-wide column cache. Tables are identified by their heap handles, so two engines never share entries.
 pub(crate) static CACHE: LazyLock<Mutex<Cache>> = LazyLock::new(Mutex::default);
@@ -69,7 +69,7 @@ impl RowGroup {
     pub(crate) fn stale_columns(
         &self,
         requested: &[ColumnId],
-        view: &ScanView,
+        view: &ScanBlockValidity,
     ) -> (Option<Arc<RowGroupVersion>>, Vec<ColumnId>) {
         let current =
             (self.latest_version.count_changed_blocks(view) == 0).then(|| self.latest_version.clone());
@@ -84,7 +84,7 @@ impl RowGroup {
 
     /// Returns a copy of the row group without the `stale` columns. The copy also omits any column whose blocks have
     /// all changed since the column was decoded.
-    pub(crate) fn without_columns(&self, stale: &[ColumnId], view: &ScanView) -> RowGroup {
+    pub(crate) fn without_columns(&self, stale: &[ColumnId], view: &ScanBlockValidity) -> RowGroup {
         let mut row_group = self.clone();
         row_group
             .column_versions
@@ -151,7 +151,7 @@ pub(crate) enum AvailableTier {
 /// Returns the memory available for column data. While the cache file has free space, an eighth of the limit is
 /// reserved for the metadata of columns in the file.
 fn column_memory_limit(limit_bytes: usize) -> usize {
-    if cache_file::free_bytes() < MIN_FILE_FREE_BYTES { limit_bytes } else { limit_bytes / 8 * 7 }
+    if cache_file::free_bytes() < FILE_FULL_BELOW_FREE_BYTES { limit_bytes } else { limit_bytes / 8 * 7 }
 }
 
 /// Inserts or replaces a row group in the cache. It is admitted as long as the cache is below `limit_bytes`, so the
@@ -235,7 +235,7 @@ impl Cache {
             entry.last_read_time = Instant::now();
             entry.row_group.clone()
         });
-        if self.last_sweep_time.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL) {
+        if self.last_sweep_time.is_none_or(|at| at.elapsed() >= EVICTION_SWEEP_INTERVAL) {
             let is_in_memory = found.as_ref().is_some_and(|row_group| !row_group.columns.is_empty());
             self.sweep(if is_in_memory { AvailableTier::Memory } else { self.available_tier(limit_bytes) });
         }

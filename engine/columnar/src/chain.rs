@@ -16,12 +16,12 @@ use std::fmt;
 use std::sync::Arc;
 
 #[derive(Debug)]
-pub(crate) struct ChainExec {
+pub(crate) struct ConcatPartitionsExec {
     input: Arc<dyn ExecutionPlan>,
     properties: Arc<PlanProperties>,
 }
 
-impl ChainExec {
+impl ConcatPartitionsExec {
     pub(crate) fn wrap(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(input.schema()),
@@ -29,17 +29,17 @@ impl ChainExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Arc::new(ChainExec { input, properties: Arc::new(properties) })
+        Arc::new(ConcatPartitionsExec { input, properties: Arc::new(properties) })
     }
 }
 
-impl DisplayAs for ChainExec {
+impl DisplayAs for ConcatPartitionsExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ExecutionPlan for ChainExec {
+impl ExecutionPlan for ConcatPartitionsExec {
     fn name(&self) -> &str {
         "ChainExec"
     }
@@ -63,7 +63,7 @@ impl ExecutionPlan for ChainExec {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(ChainExec::wrap(children.swap_remove(0)))
+        Ok(ConcatPartitionsExec::wrap(children.swap_remove(0)))
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

@@ -70,7 +70,7 @@ pub fn offload_subtrees(
     let mut chosen = Vec::new();
     let scans = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::SeqScan(_)));
     let scanned_bytes = scans.map(|scan| scan.estimate.total_cost * CACHE_BYTES_PER_COST_UNIT).sum::<f64>();
-    let cached = (executor.cache_bytes as f64 / scanned_bytes.max(1.0)).min(1.0);
+    let cached = (executor.column_cache_limit_bytes as f64 / scanned_bytes.max(1.0)).min(1.0);
     let cost_factor = cached * CACHED_COST_FACTOR + (1.0 - cached) * UNCACHED_COST_FACTOR;
     let limits =
         OffloadCriteria { min_cost, memory_bytes: executor.memory_bytes as f64, cost_factor, uses_indexes };
@@ -186,11 +186,11 @@ fn record_fetched_fractions(plan: &Plan, id: NodeId, share: f64, fetched: &mut [
 
 /// Returns how much cheaper a plan's index scans are if their pages are in memory. DataFusion's cost likewise assumes
 /// that its columns are in memory.
-pub fn cached_index_savings(plan: &Plan) -> f64 {
-    single_execution_roots(plan).map(|(root, _)| subtree_index_savings(plan, root)).sum()
+pub fn index_savings_if_cached(plan: &Plan) -> f64 {
+    single_execution_roots(plan).map(|(root, _)| subtree_cached_index_savings(plan, root)).sum()
 }
 
-fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
+fn subtree_cached_index_savings(plan: &Plan, id: NodeId) -> f64 {
     /// The cost of an index descent when the pages are in memory.
     const CACHED_INDEX_DESCENT_COST: f64 = 0.5;
     const CACHED_ROW_FETCH_COST: f64 = 0.2;
@@ -204,8 +204,8 @@ fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
             total - CACHED_INDEX_DESCENT_COST - estimate(&scan.bitmap).rows * CACHED_ROW_FETCH_COST
         }
         NodeKind::NestedLoop(join) if !join.params.is_empty() => {
-            subtree_index_savings(plan, join.outer)
-                + estimate(&join.outer).rows * subtree_index_savings(plan, join.inner)
+            subtree_cached_index_savings(plan, join.outer)
+                + estimate(&join.outer).rows * subtree_cached_index_savings(plan, join.inner)
         }
         // This node's estimate includes its init plans. Those that run once are also counted separately.
         NodeKind::Result { child: None, .. } => init_plans(plan, id)
@@ -213,7 +213,7 @@ fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
                 if is_uncorrelated(plan, root) {
                     estimate(&root).total_cost
                 } else {
-                    subtree_index_savings(plan, root)
+                    subtree_cached_index_savings(plan, root)
                 }
             })
             .sum::<f64>(),
@@ -222,7 +222,7 @@ fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
             let inputs = children(kind);
             let paid = (total / inputs.iter().map(|input| estimate(input).total_cost).sum::<f64>().max(1.0))
                 .min(1.0);
-            paid * inputs.iter().map(|input| subtree_index_savings(plan, *input)).sum::<f64>()
+            paid * inputs.iter().map(|input| subtree_cached_index_savings(plan, *input)).sum::<f64>()
         }
     };
     saved.min(total * (1.0 - CACHED_COST_FACTOR)).max(0.0)
@@ -292,7 +292,7 @@ fn row_executor_input_cost(plan: &Plan, node: NodeId) -> f64 {
 fn needs_row_processing(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     if let NodeKind::SeqScan(SeqScan { scan, .. }) = kind
-        && let RangeKind::Relation { desc, .. } = &plan.ranges[scan.range].kind
+        && let RangeKind::Relation { desc, .. } = &plan.ranges[scan.rt_index].kind
     {
         let mut types = scan.columns.iter().map(|(attno, _)| desc.attrs[*attno as usize - 1].type_oid);
         return types.any(|type_oid| lacks_vector_kernels(base_type(&plan.base_types, type_oid)));

@@ -20,11 +20,11 @@ pub(crate) type ScaledInt = (i128, u32);
 /// The largest scale of a `numeric` that is stored inline in an Arrow binary view.
 pub(crate) const MAX_INLINE_SCALE: u32 = 18;
 const INLINE_HEADER: u64 = 12;
-const SCALE_SHIFT: u32 = 40;
+const INLINE_SCALE_BIT_OFFSET: u32 = 40;
 
 #[inline]
 pub(crate) fn inline_view(units: i64, scale: u32) -> u128 {
-    u128::from(units as u64) << 64 | u128::from(u64::from(scale) << SCALE_SHIFT | INLINE_HEADER)
+    u128::from(units as u64) << 64 | u128::from(u64::from(scale) << INLINE_SCALE_BIT_OFFSET | INLINE_HEADER)
 }
 
 #[inline]
@@ -35,7 +35,8 @@ pub(crate) fn inline_scaled_value(view: u128) -> i64 {
 /// Returns the scale of an inline number, or `None` if the view refers to a heap encoding.
 #[inline]
 pub(crate) fn inline_scale(view: u128) -> Option<u32> {
-    (view as u64 & ((1 << SCALE_SHIFT) - 1) == INLINE_HEADER).then_some((view as u64 >> SCALE_SHIFT) as u32)
+    (view as u64 & ((1 << INLINE_SCALE_BIT_OFFSET) - 1) == INLINE_HEADER)
+        .then_some((view as u64 >> INLINE_SCALE_BIT_OFFSET) as u32)
 }
 
 /// Returns the scale shared by all numbers in an array, if they are all inline and have the same scale.

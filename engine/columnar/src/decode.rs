@@ -48,7 +48,7 @@ pub(crate) struct BlockDecoder {
     is_filtered: bool,
     blocks: std::vec::IntoIter<BlockNo>,
     rows_left_in_block: usize,
-    block_info: Vec<(usize, bool)>,
+    visited_block_visibility: Vec<(usize, bool)>,
 }
 
 impl BlockDecoder {
@@ -61,7 +61,7 @@ impl BlockDecoder {
             is_filtered: false,
             blocks: Vec::new().into_iter(),
             rows_left_in_block: 0,
-            block_info: Vec::new(),
+            visited_block_visibility: Vec::new(),
         }
     }
 
@@ -72,25 +72,25 @@ impl BlockDecoder {
             pushdown.into_iter().for_each(|pushdown| self.scan.enable_pushdown(pushdown));
         }
         (self.blocks, self.rows_left_in_block) = (blocks.into_iter(), 0);
-        self.block_info.clear();
+        self.visited_block_visibility.clear();
     }
 
     /// Returns the result of [`HeapScan::seek_to_block`] for each block visited since `start`: its number of visible
     /// rows, and whether later snapshots see the same rows.
-    pub(crate) fn block_info(&self) -> &[(usize, bool)] {
-        &self.block_info
+    pub(crate) fn visited_block_visibility(&self) -> &[(usize, bool)] {
+        &self.visited_block_visibility
     }
 
     #[inline]
     fn ensure_row_available(&mut self) -> PgResult<bool> {
         while self.rows_left_in_block == 0 {
-            if self.block_info.len().is_multiple_of(self.heap.max_read_ahead_blocks()) {
+            if self.visited_block_visibility.len().is_multiple_of(self.heap.max_read_ahead_blocks()) {
                 self.scan.read_ahead(self.blocks.as_slice().iter().copied());
             }
             let Some(block) = self.blocks.next() else { return Ok(false) };
             let met = self.scan.seek_to_block(block)?;
             self.rows_left_in_block = met.0;
-            self.block_info.push(met);
+            self.visited_block_visibility.push(met);
         }
         Ok(true)
     }

@@ -12,9 +12,9 @@ mod stages;
 mod task;
 
 pub(crate) use codec::stored;
-pub(crate) use coordinator::ReaderSet;
-pub(crate) use meter::MeterExec;
-pub use peers::Peers;
+pub(crate) use coordinator::ChosenReaders;
+pub(crate) use meter::NodeStatsExec;
+pub use peers::PeerConnections;
 
 use redoubt_buffer::Lsn;
 use std::io;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// An instance's view of its cluster's readers (read replicas), including itself if it is one. Each reader is
 /// identified by the run ID of its process.
-pub trait ReaderDirectory: Send + Sync {
+pub trait ReadReplicaDirectory: Send + Sync {
     /// Returns the read replicas that are alive and not lagging far behind, always in the same order.
     fn available_readers(&self) -> Vec<u64>;
 
@@ -44,10 +44,10 @@ pub trait ReaderDirectory: Send + Sync {
 #[derive(Clone)]
 pub struct DistributionOptions {
     /// This instance's connections to the readers.
-    pub peers: Arc<Peers>,
+    pub peers: Arc<PeerConnections>,
     /// The maximum number of readers for one query.
     pub max_readers: usize,
     /// The minimum size, in blocks, of a table whose scan is split among read replicas. Each replica that needs a
     /// smaller table reads all of it.
-    pub min_blocks: u32,
+    pub min_split_table_blocks: u32,
 }

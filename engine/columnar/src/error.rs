@@ -5,22 +5,22 @@ use datafusion_common::DataFusionError;
 use redoubt_error::{PgError, SqlState, code};
 use serde::{Deserialize, Serialize};
 
-/// The marker that precedes a [`SentError`] in the text of an error received from a read replica.
+/// The marker that precedes a [`SerializedError`] in the text of an error received from a read replica.
 const SENT_ERROR_MARKER: &str = "redoubt error: ";
 
 /// The fields of an error that are sent between instances.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct SentError {
+pub(crate) struct SerializedError {
     code: [char; 5],
     message: String,
     detail: Option<String>,
     hint: Option<String>,
 }
 
-impl SentError {
-    pub(crate) fn from_error(error: &PgError) -> SentError {
+impl SerializedError {
+    pub(crate) fn from_error(error: &PgError) -> SerializedError {
         let (report, code) = (error.fields(), error.code());
-        SentError {
+        SerializedError {
             code: std::array::from_fn(|at| code.as_str().as_bytes()[at].into()),
             message: report.message.clone(),
             detail: report.detail.clone(),
@@ -38,18 +38,18 @@ impl SentError {
 
 /// Encodes a task's error so that gRPC can carry it and [`from_datafusion`] can recover it.
 pub(crate) fn encode_for_coordinator(error: &DataFusionError) -> DataFusionError {
-    let sent =
-        serde_json::to_string(&SentError::from_error(&from_datafusion(error))).expect("errors are JSON");
+    let sent = serde_json::to_string(&SerializedError::from_error(&from_datafusion(error)))
+        .expect("errors are JSON");
     DataFusionError::Execution(format!("{SENT_ERROR_MARKER}{sent}"))
 }
 
 /// Converts a library error to an internal error, unless its text contains an error sent by a read replica.
 fn from_library_error(library: &str, error: &dyn std::fmt::Display) -> PgError {
     let text = error.to_string();
-    let sent = text
-        .split_once(SENT_ERROR_MARKER)
-        .and_then(|(_, json)| SentError::deserialize(&mut serde_json::Deserializer::from_str(json)).ok());
-    sent.map_or_else(|| PgError::internal(format!("{library}: {text}")), SentError::into_error)
+    let sent = text.split_once(SENT_ERROR_MARKER).and_then(|(_, json)| {
+        SerializedError::deserialize(&mut serde_json::Deserializer::from_str(json)).ok()
+    });
+    sent.map_or_else(|| PgError::internal(format!("{library}: {text}")), SerializedError::into_error)
 }
 
 /// Wraps an error so that [`from_datafusion`] can recover it.

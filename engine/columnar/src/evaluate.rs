@@ -133,7 +133,7 @@ enum SlotValues {
 }
 
 /// The slot values of a batch while programs are evaluated over it.
-pub(crate) struct Batch<'s> {
+pub(crate) struct BatchSlots<'s> {
     eval_context: &'s EvalContext,
     /// For each slot (a variable of the compiled program), the writes to that slot in order: the rows written and their
     /// values. Several writes are merged into one column only when a read needs rows from more than one.
@@ -141,9 +141,9 @@ pub(crate) struct Batch<'s> {
     rows: usize,
 }
 
-impl<'s> Batch<'s> {
+impl<'s> BatchSlots<'s> {
     pub(crate) fn new(eval_context: &'s EvalContext, rows: usize) -> Self {
-        Batch { eval_context, slots: vec![Vec::new(); eval_context.frame.len()], rows }
+        BatchSlots { eval_context, slots: vec![Vec::new(); eval_context.frame.len()], rows }
     }
 
     pub(crate) fn rows(&self) -> usize {
@@ -254,7 +254,7 @@ impl<'s> Batch<'s> {
             None => {
                 let operands: Vec<_> =
                     operands.into_iter().map(|operand| operand.into_column(rows)).collect();
-                SlotValues::Dense(steps::compute(eval_context, step, &operands, rows.len(self.rows))?)
+                SlotValues::Dense(steps::compute_step(eval_context, step, &operands, rows.len(self.rows))?)
             }
         };
         self.write_slot(out.expect("what was computed has a slot"), rows, result);
@@ -288,7 +288,7 @@ impl<'s> Batch<'s> {
                 SlotValues::Dense(constant) => constant.clone(),
                 SlotValues::FullBatch(_) => Column::PerRow(packed.repr, values.clone()),
             };
-            match steps::compute(
+            match steps::compute_step(
                 self.eval_context,
                 step,
                 &operands.iter().map(operand).collect::<Vec<_>>(),
@@ -306,7 +306,7 @@ impl<'s> Batch<'s> {
                     encoding: PackedEncoding::Dictionary { values, keys: keys.clone() },
                 }))
             }
-            _ if steps::is_inequality(&self.eval_context.program_metadata, step) => {
+            _ if steps::is_ordering_comparison(&self.eval_context.program_metadata, step) => {
                 let (_, ends) = over(&packed.min_and_max()?)?;
                 let mut ends = ends.as_boolean().iter();
                 let (least, greatest) = (ends.next()??, ends.next()??);
@@ -406,7 +406,7 @@ mod tests {
             ProgramMetadata { call_sites: vec![site], look_ups: Vec::new(), array_caches: 0, has_policies };
         let eval_context = EvalContext::without_plan(code, vec![Datum::Null; 2], PlainEnv::default());
         let (mut batch, texts) =
-            (Batch::new(&eval_context, 5), StringViewArray::from(vec!["a", "a", "a", "a", "hidden"]));
+            (BatchSlots::new(&eval_context, 5), StringViewArray::from(vec!["a", "a", "a", "a", "hidden"]));
         batch.set(Slot(0), PackedColumn::new(Repr::Text, Arc::new(texts)));
         let call = Step::Call {
             function: emit_argument_as_notice,

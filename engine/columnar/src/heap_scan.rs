@@ -4,7 +4,7 @@
 
 use crate::cache::{ColumnId, ROW_GROUP_BLOCKS};
 use crate::error::to_datafusion;
-use crate::evaluate::Batch;
+use crate::evaluate::BatchSlots;
 use crate::program_exec::BatchProcessor;
 use crate::row_group_reader::{RowGroupReader, ScanBatch};
 use crate::work_stealing::{PartitionRange, ScanRanges, split_range};
@@ -40,7 +40,7 @@ pub(crate) struct ScanSource {
     pub heap: Arc<Heap>,
     pub snapshot: Snapshot,
     /// The size of the column cache. Zero bypasses the cache.
-    pub cache_bytes: usize,
+    pub cache_limit_bytes: usize,
     pub pushdown: Option<Pushdown>,
     /// Registers this scan as a user of the snapshot. It is declared after `snapshot`, so that it is dropped after the
     /// snapshot.
@@ -97,13 +97,13 @@ impl Drop for SnapshotGuard {
 
 /// The part of a table that one task of a distributed query reads.
 #[derive(Clone, Copy)]
-pub(crate) struct TaskShare {
+pub(crate) struct TaskTableShare {
     pub task_index: usize,
     pub task_count: usize,
 }
 
-impl TaskShare {
-    pub(crate) const ALL: TaskShare = TaskShare { task_index: 0, task_count: 1 };
+impl TaskTableShare {
+    pub(crate) const ALL: TaskTableShare = TaskTableShare { task_index: 0, task_count: 1 };
 }
 
 /// A scan of a whole table, or of one task's share of it.
@@ -117,7 +117,7 @@ pub(crate) struct HeapScanExec {
     pub slots: Vec<Slot>,
     pub processor: BatchProcessor,
     pub partition_count: usize,
-    pub share: TaskShare,
+    pub share: TaskTableShare,
     ranges: ScanRanges,
     preserves_order: bool,
     /// The table's length in blocks when the scan was created, so that all partitions split the same length.
@@ -149,7 +149,7 @@ impl HeapScanExec {
             processor,
             columns: columns.into(),
             partition_count,
-            share: TaskShare::ALL,
+            share: TaskTableShare::ALL,
             ranges: ScanRanges::default(),
             preserves_order,
             properties: Arc::new(properties),
@@ -160,7 +160,7 @@ impl HeapScanExec {
     /// Returns a copy of the scan split among `task_count` tasks. Each task determines its share when it receives the
     /// plan.
     pub(crate) fn split_among_tasks(&self, task_count: usize) -> Self {
-        HeapScanExec { share: TaskShare { task_index: 0, task_count }, ..self.clone() }
+        HeapScanExec { share: TaskTableShare { task_index: 0, task_count }, ..self.clone() }
     }
 }
 
@@ -234,7 +234,7 @@ impl ExecutionPlan for HeapScanExec {
             scan: self.clone(),
             guard: source.guard.clone(),
         };
-        let stream = RecordBatchStreamAdapter::new(self.schema(), with_time_slices(batches));
+        let stream = RecordBatchStreamAdapter::new(self.schema(), yield_after_time_slices(batches));
         Ok(Box::pin(stream))
     }
 
@@ -245,7 +245,7 @@ impl ExecutionPlan for HeapScanExec {
 
 /// Makes the stream yield to other tasks after each [`TIME_SLICE`]. DataFusion itself yields only after 128 batches,
 /// however long they take.
-fn with_time_slices(mut batches: PartitionScan) -> impl Stream<Item = Result<RecordBatch>> {
+fn yield_after_time_slices(mut batches: PartitionScan) -> impl Stream<Item = Result<RecordBatch>> {
     let mut begun = None;
     stream::poll_fn(move |context| {
         if begun.take_if(|begun: &mut Instant| begun.elapsed() >= TIME_SLICE).is_none() {
@@ -278,18 +278,19 @@ impl PartitionScan {
             let Some(rest) = self.range.remaining_or_steal() else { return Ok(None) };
             self.reader = Some(self.open_reader(rest));
         };
-        let mut batch = Batch::new(&self.scan.processor.eval_context, len);
+        let mut batch = BatchSlots::new(&self.scan.processor.eval_context, len);
         self.scan.slots.iter().zip(columns).for_each(|(slot, column)| batch.set(*slot, column));
         self.scan.processor.run(batch, selected_rows).map(Some)
     }
 
     fn open_reader(&self, row_groups: Range<u32>) -> RowGroupReader {
         let HeapScanExec { source, columns, table_blocks, preserves_order, processor, .. } = &self.scan;
-        let ScanSource { heap, snapshot, cache_bytes, pushdown, .. } = source.as_ref().expect("it runs");
+        let ScanSource { heap, snapshot, cache_limit_bytes, pushdown, .. } =
+            source.as_ref().expect("it runs");
         let [first, end] = [row_groups.start, row_groups.end]
             .map(|at| at.saturating_mul(ROW_GROUP_BLOCKS).min(*table_blocks));
         let mut reader =
-            RowGroupReader::new(heap.clone(), snapshot, columns.clone(), first..end, *cache_bytes);
+            RowGroupReader::new(heap.clone(), snapshot, columns.clone(), first..end, *cache_limit_bytes);
         (reader.preserves_order, reader.range) = (*preserves_order, Some(self.range.clone()));
         reader.pushdown = pushdown.clone().zip(processor.backend.clone());
         reader

@@ -93,7 +93,7 @@ pub(crate) fn scalar_array_op(
     operands: &[Column],
     rows: usize,
 ) -> PgResult<Option<Column>> {
-    const MAX_ELEMENTS: usize = 12;
+    const MAX_ARRAY_ELEMENTS: usize = 12;
     let (Some(op), [values @ Column::PerRow(_, array), Column::Constant(Datum::Array(list))]) =
         (FastOp::from_function(proc_oid), operands)
     else {
@@ -101,7 +101,7 @@ pub(crate) fn scalar_array_op(
     };
     // String ordering depends on the database's locale.
     let is_collated = matches!(op, FastOp::Text(how) if !matches!(how, Comparison::Eq | Comparison::Ne));
-    if is_collated || list.elems.len() > MAX_ELEMENTS || list.elems.iter().any(Datum::is_null) {
+    if is_collated || list.elems.len() > MAX_ARRAY_ELEMENTS || list.elems.iter().any(Datum::is_null) {
         return Ok(None);
     }
     let mut all: Option<BooleanBuffer> = None;

@@ -11,19 +11,20 @@ use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// The lower bound on the size limit of a join key filter's bitmap. The limit is `BITS_PER_KEY` bits per key, clamped
-/// to `MIN_BITMAP_BITS..=MAX_BITMAP_BITS`. If the range of keys is wider than the limit, several keys map to one bit.
+/// The lower bound on the size limit of a join key filter's bitmap. The limit is `BITMAP_BITS_PER_KEY` bits per key,
+/// clamped to `MIN_BITMAP_BITS..=MAX_BITMAP_BITS`. If the range of keys is wider than the limit, several keys map to
+/// one bit.
 const MIN_BITMAP_BITS: u64 = 1 << 24;
-const BITS_PER_KEY: u64 = 64;
+const BITMAP_BITS_PER_KEY: u64 = 64;
 const MAX_BITMAP_BITS: u64 = 1 << 26;
 /// No filter is built for a build side with more keys than this.
-const MAX_KEYS: usize = 1 << 21;
+const MAX_BUILD_KEYS: usize = 1 << 21;
 /// The number of rows that a join filter tests before its usefulness is judged. The filter is disabled if more than
 /// three quarters of those rows passed.
 const SELECTIVITY_SAMPLE_ROWS: usize = 1 << 16;
 
 #[derive(Debug, Default)]
-pub(crate) struct KeyFilter {
+pub(crate) struct JoinKeyFilter {
     /// Identifies the filter, so that its producer and consumer can be linked after deserialisation in another process.
     pub id: u64,
     keys: Mutex<Vec<i64>>,
@@ -42,28 +43,28 @@ struct KeyBitmap {
 
 /// For `#[serde(with)]`: serialises only a filter's ID, and deserialises to an empty filter with that ID.
 pub(crate) mod by_number {
-    use super::KeyFilter;
+    use super::JoinKeyFilter;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
     use std::sync::Arc;
 
-    pub(crate) fn serialize<S: Serializer>(filter: &KeyFilter, output: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(filter: &JoinKeyFilter, output: S) -> Result<S::Ok, S::Error> {
         filter.id.serialize(output)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Arc<KeyFilter>, D::Error> {
-        Ok(Arc::new(KeyFilter { id: u64::deserialize(input)?, ..KeyFilter::default() }))
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Arc<JoinKeyFilter>, D::Error> {
+        Ok(Arc::new(JoinKeyFilter { id: u64::deserialize(input)?, ..JoinKeyFilter::default() }))
     }
 }
 
-impl KeyFilter {
-    pub(crate) fn new() -> KeyFilter {
+impl JoinKeyFilter {
+    pub(crate) fn new() -> JoinKeyFilter {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        KeyFilter { id: NEXT_ID.fetch_add(1, Relaxed), ..KeyFilter::default() }
+        JoinKeyFilter { id: NEXT_ID.fetch_add(1, Relaxed), ..JoinKeyFilter::default() }
     }
 
     pub(crate) fn add(&self, keys: &ArrayRef) {
         let mut all = self.keys.lock();
-        if all.len() <= MAX_KEYS {
+        if all.len() <= MAX_BUILD_KEYS {
             all.extend(widen_to_int64(keys).iter().flatten());
         }
     }
@@ -73,13 +74,13 @@ impl KeyFilter {
         // A second run of the join may be adding keys concurrently. The first run to finish has added all of them, and
         // builds the bitmap.
         let mut all = self.keys.lock();
-        if all.len() > MAX_KEYS {
+        if all.len() > MAX_BUILD_KEYS {
             return;
         }
         let keys = std::mem::take(&mut *all);
         let min_key = keys.iter().copied().min().unwrap_or(0);
         let key_span = keys.iter().map(|key| key.abs_diff(min_key)).max().unwrap_or(0);
-        let count = (keys.len() as u64 * BITS_PER_KEY).clamp(MIN_BITMAP_BITS, MAX_BITMAP_BITS);
+        let count = (keys.len() as u64 * BITMAP_BITS_PER_KEY).clamp(MIN_BITMAP_BITS, MAX_BITMAP_BITS);
         let mut bits = KeyBitmap {
             min_key,
             key_span,
@@ -92,7 +93,7 @@ impl KeyFilter {
         self.bitmap.get_or_init(|| bits);
     }
 
-    pub(crate) fn is_worthwhile(&self) -> bool {
+    pub(crate) fn is_worth_testing(&self) -> bool {
         let asked = self.rows_tested.load(Relaxed);
         self.bitmap.get().is_some()
             && (asked < SELECTIVITY_SAMPLE_ROWS || self.rows_passed.load(Relaxed) < asked / 4 * 3)

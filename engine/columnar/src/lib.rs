@@ -56,10 +56,10 @@ mod work_stealing;
 pub use cache::{CachedTable, cached_tables, recently_scanned_tables};
 pub use cache_file::enable_cache_file;
 pub use choose::{
-    EXECUTOR_NAME, INDEX_COST_FACTOR, RescanCosts, cached_index_savings, offload_all, offload_subtrees,
+    EXECUTOR_NAME, INDEX_COST_FACTOR, RescanCosts, index_savings_if_cached, offload_all, offload_subtrees,
     runs_subqueries_once, total_cost, uses_indexes,
 };
-pub use distributed::{DistributionOptions, Peers, ReaderDirectory};
+pub use distributed::{DistributionOptions, PeerConnections, ReadReplicaDirectory};
 pub use row_group_reader::{prewarm, refresh_cached_columns};
 pub use run::DataFusionExecutor;
 pub use user_types::with_base_types;

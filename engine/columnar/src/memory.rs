@@ -36,7 +36,7 @@ const UNSPILLABLE_RESERVE_BYTES: usize = 8 << 20;
 
 /// Returns how many of the requested bytes to charge to the pool. The node that merges the per-thread sorts is charged
 /// nothing: it needs one batch from each sort and cannot spill, while the sorts may have taken all memory.
-fn charged_bytes(reservation: &MemoryReservation, bytes: usize) -> usize {
+fn bytes_to_charge(reservation: &MemoryReservation, bytes: usize) -> usize {
     if reservation.consumer().name().starts_with("SortPreservingMergeExec") { 0 } else { bytes }
 }
 
@@ -60,15 +60,15 @@ impl MemoryPool for SubtreeMemoryPool {
     }
 
     fn grow(&self, reservation: &MemoryReservation, bytes: usize) {
-        self.fair_pool.grow(reservation, charged_bytes(reservation, bytes));
+        self.fair_pool.grow(reservation, bytes_to_charge(reservation, bytes));
     }
 
     fn shrink(&self, reservation: &MemoryReservation, bytes: usize) {
-        self.fair_pool.shrink(reservation, charged_bytes(reservation, bytes));
+        self.fair_pool.shrink(reservation, bytes_to_charge(reservation, bytes));
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, bytes: usize) -> Result<()> {
-        if charged_bytes(reservation, bytes) == 0 {
+        if bytes_to_charge(reservation, bytes) == 0 {
             return Ok(());
         }
         let free_bytes = self.limit_bytes.checked_sub(self.reserved() + bytes);

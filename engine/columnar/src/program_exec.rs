@@ -2,10 +2,10 @@
 //! arguments of joins, sorts and aggregates.
 
 use crate::error::to_datafusion;
-use crate::evaluate::{Batch, Column, EvalContext};
+use crate::evaluate::{BatchSlots, Column, EvalContext};
 use crate::flow::Selection;
 use crate::heap_scan::check_task_interrupts;
-use crate::key_filter::KeyFilter;
+use crate::key_filter::JoinKeyFilter;
 use crate::packed::PackedColumn;
 use crate::repr::{ColumnReader, Repr, widen_to_int64};
 use crate::views::compact_if_wasteful;
@@ -47,9 +47,9 @@ pub(crate) enum BatchOp {
     /// Keeps only the rows that pass the program.
     Filter(Program),
     /// Drops the rows whose key fails a join's runtime filter, and so has no match on that join's build side.
-    Probe(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<KeyFilter>),
+    Probe(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<JoinKeyFilter>),
     /// Adds the keys of a join's build side to the join's runtime filter. Runs in a single partition.
-    Collect(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<KeyFilter>),
+    Collect(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<JoinKeyFilter>),
     /// Sets a slot to a constant.
     Set(Slot, #[serde(with = "crate::distributed::stored")] Datum),
     /// Runs a program that computes slots.
@@ -129,7 +129,7 @@ impl ProgramExec {
     /// Evaluates the node's [`BatchOp::Once`] condition. Returns true if there is none.
     fn passes_one_time_filter(&self) -> PgResult<bool> {
         let Some(BatchOp::Once(condition)) = self.ops.first() else { return Ok(true) };
-        Ok(!Batch::new(&self.eval_context, 1).run(condition, Selection::All)?.is_empty(1))
+        Ok(!BatchSlots::new(&self.eval_context, 1).run(condition, Selection::All)?.is_empty(1))
     }
 }
 
@@ -292,7 +292,7 @@ pub(crate) struct BatchProcessor {
 }
 
 impl BatchProcessor {
-    pub(crate) fn run(&self, mut batch: Batch<'_>, mut rows: Selection) -> PgResult<RecordBatch> {
+    pub(crate) fn run(&self, mut batch: BatchSlots<'_>, mut rows: Selection) -> PgResult<RecordBatch> {
         if let Some(backend) = &self.backend {
             check_task_interrupts(backend)?;
         }
@@ -300,11 +300,11 @@ impl BatchProcessor {
         for work in &self.ops {
             match work {
                 BatchOp::Filter(program) => rows = batch.run(program, rows)?,
-                BatchOp::Probe(slot, filter) if filter.is_worthwhile() => {
-                    rows = rows.filter(&filter.may_match(&widened_slot(&batch, *slot, &rows)?))
+                BatchOp::Probe(slot, filter) if filter.is_worth_testing() => {
+                    rows = rows.filter(&filter.may_match(&slot_as_int64(&batch, *slot, &rows)?))
                 }
                 BatchOp::Probe(..) | BatchOp::Once(_) | BatchOp::Slice => {}
-                BatchOp::Collect(slot, filter) => filter.add(&widened_slot(&batch, *slot, &rows)?),
+                BatchOp::Collect(slot, filter) => filter.add(&slot_as_int64(&batch, *slot, &rows)?),
                 BatchOp::Set(slot, value) => batch.set_constant(*slot, value.clone()),
                 BatchOp::Compute(program) => drop(batch.run(program, rows.clone())?),
                 BatchOp::Arguments { filter, program, args } => {
@@ -320,7 +320,7 @@ impl BatchProcessor {
                 OutputColumn::Slot(slot, repr) => {
                     arrays.push(compact_if_wasteful(batch.get_array(slot, repr, &rows)?))
                 }
-                OutputColumn::Wide(slot) => arrays.push(widened_slot(&batch, slot, &rows)?),
+                OutputColumn::Wide(slot) => arrays.push(slot_as_int64(&batch, slot, &rows)?),
                 OutputColumn::Key { slot, order, descending, nulls_first, keep_null } => {
                     arrays.push(encode_keys(
                         batch.get_column(slot, &rows)?,
@@ -345,8 +345,8 @@ pub(crate) fn load_batch<'s>(
     eval_context: &'s EvalContext,
     columns: &[Option<(Slot, Repr)>],
     input: &RecordBatch,
-) -> Batch<'s> {
-    let mut batch = Batch::new(eval_context, input.num_rows());
+) -> BatchSlots<'s> {
+    let mut batch = BatchSlots::new(eval_context, input.num_rows());
     for (column, array) in columns.iter().zip(input.columns()) {
         if let Some((slot, repr)) = column {
             batch.set(*slot, PackedColumn::plain(*repr, array.clone()));
@@ -357,7 +357,7 @@ pub(crate) fn load_batch<'s>(
 
 /// Computes the arguments of an aggregate call and, if it has a FILTER, whether each row passes it.
 fn compute_aggregate_arguments(
-    batch: &mut Batch<'_>,
+    batch: &mut BatchSlots<'_>,
     filter: Option<&CompiledValue>,
     program: &Program,
     args: &[(Slot, Repr)],
@@ -380,7 +380,7 @@ fn compute_aggregate_arguments(
     Ok(arrays)
 }
 
-fn widened_slot(batch: &Batch<'_>, slot: Slot, rows: &Selection) -> PgResult<ArrayRef> {
+fn slot_as_int64(batch: &BatchSlots<'_>, slot: Slot, rows: &Selection) -> PgResult<ArrayRef> {
     let column = batch.get_column(slot, rows)?;
     // A constant NULL has no layout of its own.
     let repr = column.repr().filter(|repr| repr.is_integer()).unwrap_or(Repr::Int8);

@@ -5,7 +5,7 @@ use crate::decode::BlockDecoder;
 use crate::flow::Selection;
 use crate::heap_scan::check_task_interrupts;
 use crate::packed::PackedColumn;
-use crate::row_group_version::{RowGroupVersion, ScanView};
+use crate::row_group_version::{RowGroupVersion, ScanBlockValidity};
 use crate::splice::{row_mismatch_error, splice_changed_blocks};
 use crate::work_stealing::PartitionRange;
 use redoubt_access::{Heap, Pushdown};
@@ -41,7 +41,7 @@ pub(crate) struct RowGroupReader {
     requested_columns: Arc<[ColumnId]>,
     /// The blocks of the remaining row groups, which the reader has not yet started to read.
     remaining_blocks: Range<BlockNo>,
-    cache_bytes: usize,
+    column_cache_limit_bytes: usize,
     /// Whether rows must be returned in table order.
     pub preserves_order: bool,
     /// The scan partition's range of row groups, if other partitions may steal work from its end.
@@ -61,7 +61,7 @@ pub(crate) struct RowGroupReader {
 /// The state of a row group that is being decoded into the cache.
 struct CacheFill {
     first_block: BlockNo,
-    view: ScanView,
+    view: ScanBlockValidity,
     /// The row group being built. It starts with the cached columns that are not being decoded.
     row_group: RowGroup,
     /// The cached version of the row group that the new columns are added to, or `None` if a block has changed since
@@ -80,7 +80,7 @@ impl RowGroupReader {
         cache_bytes: usize,
     ) -> Self {
         // A serializable transaction must examine every row version, so it bypasses the cache.
-        let cache_bytes =
+        let column_cache_limit_bytes =
             if snapshot.serializable_reader(heap.table_id()).is_some() { 0 } else { cache_bytes };
         snapshot.depend_on_included_commits();
         let (decoder, snapshot_lsn) = (BlockDecoder::new(&heap, snapshot, &remaining_blocks), snapshot.lsn());
@@ -90,7 +90,7 @@ impl RowGroupReader {
             decoder,
             requested_columns,
             remaining_blocks,
-            cache_bytes,
+            column_cache_limit_bytes,
             preserves_order: false,
             range: None,
             pushdown: None,
@@ -129,8 +129,8 @@ impl RowGroupReader {
         let first = self.remaining_blocks.start;
         let blocks = first..self.remaining_blocks.end.min(first.saturating_add(ROW_GROUP_BLOCKS));
         self.remaining_blocks.start = blocks.end;
-        if self.cache_bytes > 0 {
-            let hit = self.consult_cache(blocks.clone())?;
+        if self.column_cache_limit_bytes > 0 {
+            let hit = self.queue_reads_from_cache(blocks.clone())?;
             CACHE.lock().record_scan(&self.heap, hit.unwrap_or(0), blocks.len() - hit.unwrap_or(0));
             if hit.is_some() {
                 return Ok(());
@@ -144,18 +144,18 @@ impl RowGroupReader {
 
     /// Looks up a row group in the column cache, and queues the sources of its rows. Returns the number of blocks
     /// served from the cache, or `None` if all blocks must be read from heap pages.
-    fn consult_cache(&mut self, blocks: Range<BlockNo>) -> PgResult<Option<usize>> {
+    fn queue_reads_from_cache(&mut self, blocks: Range<BlockNo>) -> PgResult<Option<usize>> {
         let first_block = blocks.start;
-        let view = ScanView {
+        let view = ScanBlockValidity {
             snapshot_lsn: self.snapshot_lsn,
             block_change_lsns: self.heap.last_change_lsns(blocks.clone())?,
         };
-        let (held, room) = CACHE.lock().get(&self.heap, first_block, self.cache_bytes);
+        let (held, room) = CACHE.lock().get(&self.heap, first_block, self.column_cache_limit_bytes);
         let held = held.unwrap_or_default().load_from_file(&self.requested_columns);
         if room == AvailableTier::Memory
             && self.requested_columns.iter().any(|id| held.file_columns.contains_key(id))
         {
-            cache::store_row_group(&self.heap, first_block, (*held).clone(), self.cache_bytes);
+            cache::store_row_group(&self.heap, first_block, (*held).clone(), self.column_cache_limit_bytes);
         }
         let has_columns = !held.latest_version.blocks.is_empty()
             && self.requested_columns.iter().all(|id| held.columns.contains_key(id));
@@ -191,7 +191,7 @@ impl RowGroupReader {
                 |_| true,
             ));
             if stretch.bytes() <= MAX_ROW_GROUP_BYTES {
-                cache::store_row_group(&self.heap, first_block, stretch, self.cache_bytes);
+                cache::store_row_group(&self.heap, first_block, stretch, self.column_cache_limit_bytes);
             }
             return Ok(Some(hit));
         }
@@ -254,14 +254,19 @@ impl RowGroupReader {
         if len == 0 {
             let blocks = self
                 .decoder
-                .block_info()
+                .visited_block_visibility()
                 .iter()
                 .enumerate()
                 .map(|(at, met)| view.describe_decoded_block(at, *met));
             let new = || Arc::new(RowGroupVersion::new(blocks.collect(), std::mem::take(batch_rows)));
             columns.iter().for_each(|id| _ = row_group.columns.entry(id.clone()).or_default());
             row_group.set_column_versions(columns, existing_version.take().unwrap_or_else(new));
-            cache::store_row_group(&self.heap, filling.first_block, filling.row_group, self.cache_bytes);
+            cache::store_row_group(
+                &self.heap,
+                filling.first_block,
+                filling.row_group,
+                self.column_cache_limit_bytes,
+            );
             return Ok(None);
         }
         batch_rows.push(len);
@@ -352,7 +357,7 @@ pub fn refresh_cached_columns(
         }
         let Some(requested) = last_wanted.clone() else { continue };
         let blocks = first..end.min(first.saturating_add(ROW_GROUP_BLOCKS));
-        let view = ScanView {
+        let view = ScanBlockValidity {
             snapshot_lsn: snapshot.lsn(),
             block_change_lsns: heap.last_change_lsns(blocks.clone())?,
         };
@@ -364,7 +369,7 @@ pub fn refresh_cached_columns(
         let mut row_group =
             RowGroupReader::new(heap.clone(), snapshot, requested, blocks.clone(), cache_bytes);
         row_group.always_refresh = true;
-        row_group.consult_cache(blocks.clone())?;
+        row_group.queue_reads_from_cache(blocks.clone())?;
         row_group.decoder.start(blocks.collect(), None);
         while row_group.cache_fill.is_some() {
             row_group.decode_next_batch()?;

@@ -9,7 +9,7 @@ const COLUMN_PACK_COST_IN_BLOCKS: usize = 8;
 
 /// A scan's snapshot LSN and the last change to each block of a row group, which together determine which cached blocks
 /// the scan can use.
-pub(crate) struct ScanView {
+pub(crate) struct ScanBlockValidity {
     pub snapshot_lsn: Lsn,
     /// The LSN of each block's last change.
     pub block_change_lsns: Vec<Lsn>,
@@ -43,7 +43,7 @@ impl CachedBlock {
     }
 }
 
-impl ScanView {
+impl ScanBlockValidity {
     /// Returns the cache's record of a block that has just been decoded, given the result of
     /// [`redoubt_access::HeapScan::seek_to_block`] for it.
     pub(crate) fn describe_decoded_block(&self, at: usize, (rows, is_settled): (usize, bool)) -> CachedBlock {
@@ -61,13 +61,13 @@ impl RowGroupVersion {
     }
 
     /// Whether this version has exactly the rows that the scan would see in block `at`.
-    pub(crate) fn is_block_valid(&self, at: usize, view: &ScanView) -> bool {
+    pub(crate) fn is_block_valid(&self, at: usize, view: &ScanBlockValidity) -> bool {
         let both = self.blocks.get(at).zip(view.block_change_lsns.get(at));
         both.is_some_and(|(block, now)| block.is_valid_for_scan(*now, view.snapshot_lsn))
     }
 
     /// Whether any block is unchanged, so that some scan can still use this version.
-    pub(crate) fn has_unchanged_block(&self, view: &ScanView) -> bool {
+    pub(crate) fn has_unchanged_block(&self, view: &ScanBlockValidity) -> bool {
         self.blocks
             .iter()
             .zip(&view.block_change_lsns)
@@ -75,7 +75,7 @@ impl RowGroupVersion {
     }
 
     /// Returns the number of cached blocks that the scan cannot use, because they have changed.
-    pub(crate) fn count_changed_blocks(&self, view: &ScanView) -> usize {
+    pub(crate) fn count_changed_blocks(&self, view: &ScanBlockValidity) -> usize {
         let both = self.blocks.iter().zip(&view.block_change_lsns);
         let same = both.filter(|(block, now)| block.is_valid_for_scan(**now, view.snapshot_lsn)).count();
         self.blocks.len().max(view.block_change_lsns.len()) - same

@@ -4,7 +4,7 @@
 //! occupy the threads that sessions run on. The session's thread checks for interrupts while it waits for batches, and
 //! the tasks check at every batch. Dropping the row source ends the tasks.
 
-use crate::distributed::{DistributionOptions, ReaderSet};
+use crate::distributed::{ChosenReaders, DistributionOptions};
 use crate::error::from_datafusion;
 use crate::evaluate::EvalContext;
 use crate::heap_scan::{ScanSource, SnapshotGuard, SnapshotUsers};
@@ -51,7 +51,7 @@ const MAX_QUEUED_BATCHES: usize = 2;
 /// How often a session that is waiting for a batch checks for interrupts.
 const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The stack size of pool threads. Functions can recurse as deeply here as on a session's thread.
-const STACK_BYTES: usize = 16 << 20;
+const POOL_THREAD_STACK_BYTES: usize = 16 << 20;
 
 /// The DataFusion executor, configured for one session.
 #[derive(Clone)]
@@ -60,9 +60,9 @@ pub struct DataFusionExecutor {
     /// write to disk.
     pub memory_bytes: usize,
     /// The size of the column cache.
-    pub cache_bytes: usize,
+    pub column_cache_limit_bytes: usize,
     /// Provides the temporary files to spill to.
-    pub spill_space: WorkLimits,
+    pub work_limits: WorkLimits,
     /// Whether falling back to the row executor is forbidden. If so, running out of memory fails the statement.
     pub is_forced: bool,
     /// The settings for distributed queries, if the cluster has read replicas.
@@ -81,14 +81,14 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
     if let Some(runtime) = RUNTIME.get() {
         return Ok(runtime);
     }
-    tasks::install_tracer();
+    tasks::install_task_context_hook();
     // Tokio panics if the system cannot create its first thread. The next statement tries again.
     let made = std::panic::catch_unwind(|| {
         Builder::new_multi_thread()
             .worker_threads(thread_count())
             .thread_name("columnar")
-            .thread_stack_size(STACK_BYTES)
-            .on_thread_start(tasks::prepare_thread)
+            .thread_stack_size(POOL_THREAD_STACK_BYTES)
+            .on_thread_start(tasks::init_pool_thread)
             .enable_all()
             // Tasks run for a long time between yields, so poll for I/O often to avoid delaying other instances'
             // messages.
@@ -126,7 +126,7 @@ pub(crate) fn configure_session(config: SessionConfig, memory_bytes: usize) -> S
 
 impl DataFusionExecutor {
     fn task_context(&self) -> PgResult<TaskContext> {
-        let env = new_runtime_env(self.memory_bytes, self.spill_space.clone())?;
+        let env = new_runtime_env(self.memory_bytes, self.work_limits.clone())?;
         let config = configure_session(SessionConfig::new(), self.memory_bytes);
         let none = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
         Ok(TaskContext::new(None, String::new(), config, none.0, none.1, none.2, none.3, env))
@@ -138,7 +138,7 @@ impl DataFusionExecutor {
         (plan, node): (&Arc<Plan>, NodeId),
         ctx: &ExecContext<'_>,
         eval_context: &Arc<EvalContext>,
-        reader_set: Option<&ReaderSet>,
+        reader_set: Option<&ChosenReaders>,
         supplier: RowSupplier<'_>,
     ) -> PgResult<RunningSubtree> {
         let backend = ctx.storage.txn.backend().clone();
@@ -153,7 +153,7 @@ impl DataFusionExecutor {
             Ok(ScanSource {
                 heap: table.heap,
                 snapshot,
-                cache_bytes: if is_forced { 0 } else { self.cache_bytes },
+                cache_limit_bytes: if is_forced { 0 } else { self.column_cache_limit_bytes },
                 pushdown,
                 guard: SnapshotGuard::new(&snapshot_users),
             })
@@ -205,7 +205,7 @@ impl DataFusionExecutor {
             batch: None,
             next_row_index: 0,
             pending_error: None,
-            evaluates_eagerly: translator.evaluates_eagerly,
+            may_compute_unneeded_values: translator.may_compute_unneeded_values,
         })
     }
 
@@ -229,13 +229,13 @@ impl DataFusionExecutor {
                 memory_left_bytes: self.memory_bytes,
             };
             match SubqueryResult::from_rows(subplan, reading) {
-                Err(error) if can_stop_early(&subplan.kind) && is_data_dependent(&error) => {
+                Err(error) if can_stop_early(&subplan.kind) && is_data_dependent_error(&error) => {
                     return Err(crate::choose::unsupported_error(
                         "a subquery that fails in a row that may not be needed",
                     )
                     .detail(error.message()));
                 }
-                Err(error) if !is_data_dependent(&error) => return Err(error),
+                Err(error) if !is_data_dependent_error(&error) => return Err(error),
                 answer => eval_context.subquery_results[id.index()].get_or_init(|| answer),
             };
             rows.report_stats(&mut |node, stats| measured.push((node, stats)));
@@ -246,7 +246,7 @@ impl DataFusionExecutor {
 
 /// Whether an error depends on the rows processed: on their values, on names in them that are looked up in the session,
 /// or on the memory that they need. Any other error always ends the statement.
-fn is_data_dependent(error: &PgError) -> bool {
+fn is_data_dependent_error(error: &PgError) -> bool {
     matches!(
         error.class(),
         ErrorClass::CardinalityViolation
@@ -269,7 +269,7 @@ impl Offload for DataFusionExecutor {
         let env = PlainEnv::new(settings, ctx.env.transaction_timestamp_us());
         let eval_context = Arc::new(EvalContext::new(plan, frame, env));
         let reader_set =
-            self.distribution.as_ref().and_then(|distribution| ReaderSet::choose(distribution, ctx));
+            self.distribution.as_ref().and_then(|distribution| ChosenReaders::choose(distribution, ctx));
         let mut running = self.launch((plan, node), ctx, &eval_context, reader_set.as_ref(), supplier)?;
         if let Some(error) = running.check_readers_until_first_row() {
             tracing::warn!(cause = error.fields().detail, "retrying a query without the readers");
@@ -277,7 +277,7 @@ impl Offload for DataFusionExecutor {
             drop(running);
             running = self.launch((plan, node), ctx, &eval_context, None, supplier)?;
         }
-        if running.evaluates_eagerly && !self.is_forced {
+        if running.may_compute_unneeded_values && !self.is_forced {
             running.pending_error = running.ensure_row_available().err();
             if let Some(error) =
                 running.pending_error.take_if(|error| error.class() == ErrorClass::DataException)
@@ -328,7 +328,7 @@ struct RunningSubtree {
     subquery_stats: Vec<(NodeId, NodeStats)>,
     pushdowns: HashMap<NodeId, Pushdown>,
     /// The read replicas that run the subtree, if it is distributed.
-    reader_set: Option<ReaderSet>,
+    reader_set: Option<ChosenReaders>,
     backend: Arc<Backend>,
     interrupts: Arc<tasks::SubtreeInterrupts>,
     batches: mpsc::Receiver<Result<RecordBatch, DataFusionError>>,
@@ -341,7 +341,7 @@ struct RunningSubtree {
     pending_error: Option<PgError>,
     /// Whether the subtree computes values that the row executor might skip. If so, an error in computing such a value
     /// need not fail the statement.
-    evaluates_eagerly: bool,
+    may_compute_unneeded_values: bool,
 }
 
 impl Drop for RunningSubtree {
@@ -391,7 +391,7 @@ impl RunningSubtree {
             });
             self.snapshot_users.collect_usage();
             match waited {
-                Err(_) if self.reader_set.as_ref().is_none_or(ReaderSet::all_alive) => continue,
+                Err(_) if self.reader_set.as_ref().is_none_or(ChosenReaders::all_alive) => continue,
                 Err(_) => return Err(reader_failure_error("A reader has stopped or does not answer.")),
                 Ok(Some(Ok(batch))) => return Ok(Some(batch)),
                 Ok(Some(Err(error))) => {

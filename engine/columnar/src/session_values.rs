@@ -45,13 +45,14 @@ impl SessionRequests {
             let context = CallContext { env, function_oid: proc_oid, ..eval_context.call_context(*site) };
             let result =
                 if args.iter().any(Datum::is_null) { Ok(Datum::Null) } else { function(&context, &args) };
-            values.call_results.insert(site.0, defer_error(result)?);
+            values.call_results.insert(site.0, defer_value_error(result)?);
         }
         for &type_oid in &self.enum_types {
             let (mut labels_by_oid, mut values_by_label) = (HashMap::new(), HashMap::new());
             for member in env.enum_members(type_oid)? {
                 let label: Arc<str> = io::output_string(&Datum::Enum(member), type_oid, env)?.into();
-                values_by_label.insert(label.clone(), defer_error(io::input(type_oid, -1, &label, env))?);
+                values_by_label
+                    .insert(label.clone(), defer_value_error(io::input(type_oid, -1, &label, env))?);
                 labels_by_oid.insert(member.oid, label);
             }
             values.enums.insert(
@@ -64,7 +65,7 @@ impl SessionRequests {
 }
 
 /// Defers an error about a value or a name by returning it in the inner result. Any other error ends the statement.
-fn defer_error(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
+fn defer_value_error(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
     match result {
         Err(error)
             if !matches!(

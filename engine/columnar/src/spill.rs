@@ -22,7 +22,7 @@ pub(crate) struct SpillFileFactory(Arc<SpillBlockStore>);
 /// The temporary file that stores the blocks of all spill files. It grows to the largest combined size that they have
 /// at any one time.
 struct SpillBlockStore {
-    spill_space: WorkLimits,
+    work_limits: WorkLimits,
     /// The file and its number of blocks. It is created when the first block is allocated.
     file: RwLock<Option<(TempFile, u64)>>,
     free_blocks: Mutex<Vec<u64>>,
@@ -41,9 +41,9 @@ struct SpillFileBlocks {
 }
 
 impl SpillFileFactory {
-    pub(crate) fn new(spill_space: WorkLimits) -> SpillFileFactory {
+    pub(crate) fn new(work_limits: WorkLimits) -> SpillFileFactory {
         SpillFileFactory(Arc::new(SpillBlockStore {
-            spill_space,
+            work_limits,
             file: RwLock::default(),
             free_blocks: Mutex::default(),
         }))
@@ -109,7 +109,7 @@ impl SpillBlockStore {
         let mut file = self.file.write();
         let (file, count) = match &mut *file {
             Some(file) => file,
-            none => none.insert((self.spill_space.make_file(BLOCK_BYTES)?, 0)),
+            none => none.insert((self.work_limits.make_file(BLOCK_BYTES)?, 0)),
         };
         file.account_for_growth(BLOCK_BYTES as u64)?;
         *count += 1;

@@ -41,13 +41,13 @@ type ExecPlanRef = Arc<dyn ExecutionPlan>;
 
 /// The maximum amount of an input that is buffered before it is written to spill files. Less is buffered if memory is
 /// scarce.
-const MAX_BUFFER_BYTES: usize = 2 << 20;
+const MAX_SPILL_BUFFER_BYTES: usize = 2 << 20;
 
 pub(crate) struct SpillingExec {
     /// The DataFusion node that describes the join, aggregation or sort. It is never run, but is exposed as a child so
     /// that it is rewritten and serialised like any other node.
     node: ExecPlanRef,
-    shared_join_build: join::SharedBuild,
+    shared_join_build: join::SharedJoinBuild,
     metrics: ExecutionPlanMetricsSet,
 }
 
@@ -56,7 +56,7 @@ impl SpillingExec {
     pub(crate) fn wrap(node: ExecPlanRef) -> ExecPlanRef {
         Arc::new(SpillingExec {
             node,
-            shared_join_build: join::SharedBuild::default(),
+            shared_join_build: join::SharedJoinBuild::default(),
             metrics: ExecutionPlanMetricsSet::new(),
         })
     }
@@ -64,13 +64,13 @@ impl SpillingExec {
 
 /// The context of one execution of a spilling node.
 #[derive(Clone)]
-struct OperatorContext {
+struct SpillingNodeContext {
     node: ExecPlanRef,
     context: Arc<TaskContext>,
     metrics: ExecutionPlanMetricsSet,
 }
 
-impl OperatorContext {
+impl SpillingNodeContext {
     fn partition_count(&self) -> usize {
         self.node.output_partitioning().partition_count()
     }
@@ -102,7 +102,7 @@ impl OperatorContext {
     }
 
     fn buffer_bytes(&self) -> usize {
-        (self.limit_bytes() / 16 / self.partition_count()).min(MAX_BUFFER_BYTES)
+        (self.limit_bytes() / 16 / self.partition_count()).min(MAX_SPILL_BUFFER_BYTES)
     }
 
     /// Returns a timer whose time EXPLAIN attributes to the node.
@@ -202,16 +202,16 @@ impl ExecutionPlan for SpillingExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let run = OperatorContext { node: self.node.clone(), context, metrics: self.metrics.clone() };
-        let input = |run: &OperatorContext| {
+        let run = SpillingNodeContext { node: self.node.clone(), context, metrics: self.metrics.clone() };
+        let input = |run: &SpillingNodeContext| {
             Result::<_>::Ok(run.node.children()[0].execute(partition, run.context.clone())?.boxed())
         };
         let batches = if self.node.is::<HashJoinExec>() {
             self.shared_join_build.execute(run, partition)?
         } else if self.node.is::<AggregateExec>() {
-            groups::execute(input(&run)?, run)?
+            groups::execute_aggregation(input(&run)?, run)?
         } else if self.node.is::<SortExec>() {
-            sort::execute(input(&run)?, run)
+            sort::execute_sort(input(&run)?, run)
         } else {
             return internal_err!("{} does not spill", self.node.name());
         };

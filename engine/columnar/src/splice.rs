@@ -4,7 +4,7 @@ use crate::cache::{ColumnId, MAX_ROW_GROUP_BYTES, RowGroup};
 use crate::decode::BlockDecoder;
 use crate::flow::Selection;
 use crate::packed::PackedColumn;
-use crate::row_group_version::{CachedBlock, RowGroupVersion, ScanView};
+use crate::row_group_version::{CachedBlock, RowGroupVersion, ScanBlockValidity};
 use crate::run::BATCH_ROWS;
 use arrow::array::{Array, ArrayRef, new_empty_array};
 use arrow::compute::{concat, interleave};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(crate) fn splice_changed_blocks(
     cached: &RowGroup,
     requested: &[ColumnId],
-    (first, view): (BlockNo, &ScanView),
+    (first, view): (BlockNo, &ScanBlockValidity),
     decoder: &mut BlockDecoder,
 ) -> PgResult<Option<(RowGroup, usize)>> {
     let (current, stale) = cached.stale_columns(requested, view);
@@ -31,7 +31,7 @@ pub(crate) fn splice_changed_blocks(
     let changed = stay.iter().zip(first..).filter(|(stays, _)| !**stays).map(|(_, block)| block);
     decoder.start(changed.collect(), None);
     let Some(fresh) = decode_all(decoder, &stale)? else { return Ok(None) };
-    let mut met = decoder.block_info().iter();
+    let mut met = decoder.visited_block_visibility().iter();
     let block = |(at, stays): (usize, &bool)| match stays {
         true => old.blocks[at],
         false => view.describe_decoded_block(at, *met.next().expect("each changed block was entered")),

@@ -57,7 +57,7 @@ pub(crate) fn collect_read_slots(metadata: &ProgramMetadata, program: &Program, 
 
 /// Whether a step is `<`, `<=`, `>` or `>=`. If such a comparison with a constant gives the same result for two values,
 /// it gives that result for all values between them.
-pub(crate) fn is_inequality(metadata: &ProgramMetadata, step: &Step) -> bool {
+pub(crate) fn is_ordering_comparison(metadata: &ProgramMetadata, step: &Step) -> bool {
     let comparison = match *step {
         Step::Fast { op: FastOp::Int(how) | FastOp::Date(how) | FastOp::Timestamp(how), .. } => Some(how),
         Step::Call { site, .. } => {
@@ -80,7 +80,7 @@ pub(crate) fn is_simple_operator(metadata: &ProgramMetadata, step: &Step) -> boo
 }
 
 /// Computes a step's result for operands of `rows` rows each.
-pub(crate) fn compute(
+pub(crate) fn compute_step(
     eval_context: &EvalContext,
     step: &Step,
     operands: &[Column],

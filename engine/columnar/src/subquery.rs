@@ -18,14 +18,14 @@ use redoubt_functions::{Datum, Oid, limits};
 use redoubt_plan::Slot;
 use redoubt_plan::subplan::{SubPlan, SubPlanKind};
 use serde::{Deserialize, Serialize};
-use set::InSet;
+use set::InSubquerySet;
 
 type HashSet<T> = std::collections::HashSet<T, hashbrown::DefaultHashBuilder>;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum SubqueryResult {
     Value(#[serde(with = "crate::distributed::stored")] Datum),
-    Set(InSet),
+    Set(InSubquerySet),
     Compared(QuantifiedComparison),
 }
 
@@ -98,15 +98,15 @@ impl SubqueryResult {
             &SubPlanKind::Array { element_type, multidim } => {
                 rows.read_array(columns[0], element_type, multidim).map(SubqueryResult::Value)
             }
-            SubPlanKind::HashedAny { keys, .. } => Ok(InSet::from_rows(keys, &mut rows)?
+            SubPlanKind::HashedAny { keys, .. } => Ok(InSubquerySet::from_rows(keys, &mut rows)?
                 .map_or(SubqueryResult::Value(Datum::Bool(false)), SubqueryResult::Set)),
             SubPlanKind::RowCompare { left_slots, test, .. } => rows.read_single_row(|row| {
                 let mut compared = QuantifiedComparison::new(true, left_slots, columns, test);
                 compared.add_row(row)?;
                 Ok(SubqueryResult::Compared(compared))
             }),
-            SubPlanKind::Quantified { any, left_slots, test, .. } => {
-                QuantifiedComparison::new(*any, left_slots, columns, test)
+            SubPlanKind::Quantified { is_any, left_slots, test, .. } => {
+                QuantifiedComparison::new(*is_any, left_slots, columns, test)
                     .read_distinct_rows(&mut rows)
                     .map(SubqueryResult::Compared)
             }

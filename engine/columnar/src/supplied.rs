@@ -39,7 +39,7 @@ impl RowExecutorInput {
     pub(crate) fn fill(&self, supplier: RowSupplier<'_>, context: &TaskContext) -> PgResult<()> {
         let memory = MemoryConsumer::new("supplied rows").register(context.memory_pool());
         let (mut batches, mut open) = (Vec::new(), self.new_batch());
-        let mut close = |open: OpenBatch| {
+        let mut close = |open: BatchInProgress| {
             let arrays = open.builders.into_iter().map(ColumnBuilder::finish).collect();
             let options = RecordBatchOptions::new().with_row_count(Some(open.rows));
             let batch = RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
@@ -65,13 +65,13 @@ impl RowExecutorInput {
         Ok(())
     }
 
-    fn new_batch(&self) -> OpenBatch {
+    fn new_batch(&self) -> BatchInProgress {
         let builders = self.columns.iter().map(|(_, repr)| ColumnBuilder::new(*repr, 0)).collect();
-        OpenBatch { builders, rows: 0, bytes: 0 }
+        BatchInProgress { builders, rows: 0, bytes: 0 }
     }
 }
 
-struct OpenBatch {
+struct BatchInProgress {
     builders: Vec<ColumnBuilder>,
     rows: usize,
     bytes: usize,

@@ -13,13 +13,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 type TaskOutput = Box<dyn Any + Send>;
 
 /// Makes the tasks that DataFusion spawns inherit the session context of the spawning task.
-pub(crate) fn install_tracer() {
+pub(crate) fn install_task_context_hook() {
     // The tracer is already installed if an earlier attempt to start the pool failed.
     let _installed = set_join_set_tracer(&SessionContextTracer);
 }
 
 /// Initialises a thread of the pool.
-pub(crate) fn prepare_thread() {
+pub(crate) fn init_pool_thread() {
     redoubt_functions::memory::set_wait_hook(|wait| tokio::task::block_in_place(wait));
 }
 

@@ -10,7 +10,7 @@ pub(crate) use moving::MovingAggregate;
 
 use crate::accumulate::passes_filter;
 use crate::error::to_datafusion;
-use crate::evaluate::{Batch, Column, EvalContext};
+use crate::evaluate::{BatchSlots, Column, EvalContext};
 use crate::flow::Selection;
 use crate::ordered_input::OrderedInput;
 use crate::repr::{ColumnBuilder, ColumnReader, Repr, lacks_vector_kernels};
@@ -104,11 +104,11 @@ impl TransitionAccumulator {
     }
 
     fn agg_call(&self) -> PgResult<&AggCall> {
-        find_call(&self.eval_context, self.node, self.call_index)
+        find_aggregate_call(&self.eval_context, self.node, self.call_index)
     }
 
     fn ensure_group_count(&mut self, group_count: usize) -> PgResult<()> {
-        let call = find_call(&self.eval_context, self.node, self.call_index)?;
+        let call = find_aggregate_call(&self.eval_context, self.node, self.call_index)?;
         self.states.resize_with(group_count.max(self.states.len()), || GroupState::new(call));
         Ok(())
     }
@@ -120,7 +120,7 @@ impl TransitionAccumulator {
         filter: Option<&BooleanArray>,
     ) -> PgResult<()> {
         let eval_context = self.eval_context.clone();
-        let call = find_call(&eval_context, self.node, self.call_index)?;
+        let call = find_aggregate_call(&eval_context, self.node, self.call_index)?;
         let count = usize::from(call.arg_count);
         let readers: Vec<ColumnReader<'_>> =
             values.iter().zip(&self.arg_reprs).map(|(array, repr)| ColumnReader::new(*repr, array)).collect();
@@ -186,7 +186,7 @@ impl TransitionAccumulator {
         let (states, mut waiting) =
             (std::mem::take(&mut self.states), std::mem::take(&mut self.ordered_input));
         let eval_context = self.eval_context.clone();
-        let call = find_call(&eval_context, self.node, self.call_index)?;
+        let call = find_aggregate_call(&eval_context, self.node, self.call_index)?;
         let mut builder = ColumnBuilder::new(self.result_repr, states.len());
         let context = eval_context.call_context(call.transition_site);
         let mut args = vec![Datum::Null; usize::from(call.arg_count) + 1];
@@ -202,7 +202,7 @@ impl TransitionAccumulator {
     }
 }
 
-fn find_call(eval_context: &EvalContext, node: NodeId, at: usize) -> PgResult<&AggCall> {
+fn find_aggregate_call(eval_context: &EvalContext, node: NodeId, at: usize) -> PgResult<&AggCall> {
     let plan =
         eval_context.plan.as_ref().ok_or_else(|| PgError::internal("an aggregate call without its plan"))?;
     match &plan.nodes[node.index()].kind {
@@ -257,7 +257,7 @@ fn call_transition_function(
 /// Returns the final function's arguments after the state: the direct arguments, which are constants, and dummy NULLs.
 fn direct_arguments(eval_context: &EvalContext, call: &AggCall) -> PgResult<Vec<Datum>> {
     let Some(finalizer) = &call.finalizer else { return Ok(Vec::new()) };
-    let mut batch = Batch::new(eval_context, 1);
+    let mut batch = BatchSlots::new(eval_context, 1);
     batch.run(&finalizer.direct_args_program, Selection::All)?;
     let value = |at| match batch.get_column(finalizer.state_slot.plus(at), &Selection::All)? {
         Column::Constant(value) => Ok(value),

@@ -21,8 +21,8 @@ pub(crate) use subqueries::is_uncorrelated;
 pub(crate) use supplied::is_supplied_by_row_executor;
 
 use crate::cache::{ColumnId, ROW_GROUP_BLOCKS};
-use crate::chain::ChainExec;
-use crate::distributed::{MeterExec, ReaderSet};
+use crate::chain::ConcatPartitionsExec;
+use crate::distributed::{ChosenReaders, NodeStatsExec};
 use crate::evaluate::EvalContext;
 use crate::heap_scan::{HeapScanExec, ScanSource};
 use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, output_schema};
@@ -51,7 +51,7 @@ pub(crate) struct Untranslatable(pub String);
 
 pub(crate) type TranslateResult<T> = Result<T, Untranslatable>;
 
-pub(crate) fn reject<T>(what: impl Into<String>) -> TranslateResult<T> {
+pub(crate) fn untranslatable<T>(what: impl Into<String>) -> TranslateResult<T> {
     Err(Untranslatable(what.into()))
 }
 
@@ -79,14 +79,14 @@ pub(crate) struct Translator<'a> {
     /// The callback that opens tables, or `None` during a trial translation, which only checks whether the subtree can
     /// be translated.
     open_source: Option<OpenScanSourceFn<'a>>,
-    partitions: usize,
+    partition_count: usize,
     /// The read replicas that the plan may be distributed across.
-    pub reader_set: Option<&'a ReaderSet>,
+    pub reader_set: Option<&'a ChosenReaders>,
     /// Whether rows must be produced in the row executor's order.
     preserves_order: bool,
     /// Whether the subtree computes values that the row executor might skip. If so, an error in computing such a value
     /// need not fail the statement.
-    pub evaluates_eagerly: bool,
+    pub may_compute_unneeded_values: bool,
     /// The number of grouping sets translated so far.
     grouping_set_count: usize,
     /// The key filters that joins have pushed down to scans that are not translated yet.
@@ -110,17 +110,17 @@ impl<'a> Translator<'a> {
         eval_context: &'a Arc<EvalContext>,
         backend: Option<Arc<Backend>>,
         open_source: Option<OpenScanSourceFn<'a>>,
-        partitions: usize,
+        partition_count: usize,
     ) -> Self {
         Translator {
             plan: eval_context.plan.as_ref().expect("the statement is this instance's"),
             eval_context: eval_context.clone(),
             backend,
             open_source,
-            partitions,
+            partition_count,
             reader_set: None,
             preserves_order: false,
-            evaluates_eagerly: false,
+            may_compute_unneeded_values: false,
             grouping_set_count: 0,
             pending_key_filters: HashMap::new(),
             subqueries: Vec::new(),
@@ -135,7 +135,7 @@ impl<'a> Translator<'a> {
     /// Translates the subtree at `root` into a plan with a single output partition.
     pub(crate) fn translate(&mut self, root: NodeId) -> TranslateResult<TranslatedNode> {
         if order::must_run_in_order(self.plan, root) {
-            (self.preserves_order, self.partitions, self.reader_set) = (true, 1, None);
+            (self.preserves_order, self.partition_count, self.reader_set) = (true, 1, None);
         }
         let built = self.translate_node(root)?;
         Ok(coalesce_partitions(built))
@@ -150,7 +150,7 @@ impl<'a> Translator<'a> {
         let built = match &node.kind {
             // The pattern lists every field, so that adding one causes a compile error here.
             NodeKind::SeqScan(SeqScan { scan, sample: None }) => self.translate_scan(id, scan)?,
-            NodeKind::SeqScan(SeqScan { scan: _, sample: Some(_) }) => return reject("TABLESAMPLE"),
+            NodeKind::SeqScan(SeqScan { scan: _, sample: Some(_) }) => return untranslatable("TABLESAMPLE"),
             NodeKind::SubqueryScan { child, .. }
             | NodeKind::Offload { child, .. }
             | NodeKind::Hash(child)
@@ -171,10 +171,10 @@ impl<'a> Translator<'a> {
             NodeKind::Limit(limit) => self.translate_limit(limit)?,
             NodeKind::SetOp(operation) => self.translate_set_op(operation)?,
             NodeKind::Append { children, pruning, .. } => {
-                self.evaluates_eagerly |= pruning.is_some();
+                self.may_compute_unneeded_values |= pruning.is_some();
                 self.translate_append(children)?
             }
-            other => return reject(describe_node(other)),
+            other => return untranslatable(describe_node(other)),
         };
         let built = if matches!(node.kind, NodeKind::SeqScan(_)) {
             built
@@ -183,7 +183,8 @@ impl<'a> Translator<'a> {
         };
         self.translated_nodes.push((id, built.exec.clone()));
         let Some(reader_set) = self.reader_set else { return Ok(built) };
-        let exec = Arc::new(MeterExec { node: id, input: built.exec, metrics: reader_set.metrics.clone() });
+        let exec =
+            Arc::new(NodeStatsExec { node: id, input: built.exec, metrics: reader_set.metrics.clone() });
         Ok(TranslatedNode { exec, columns: built.columns })
     }
 
@@ -195,7 +196,7 @@ impl<'a> Translator<'a> {
     ) -> TranslateResult<TranslatedNode> {
         // Supplied rows are computed in advance, and might raise an error that the condition is meant to prevent.
         if has_row_executor_input(self.plan, child) {
-            return reject("a one-time filter over rows that do not come from tables");
+            return untranslatable("a one-time filter over rows that do not come from tables");
         }
         self.check_program(condition)?;
         let (built, wanted) = (self.translate_node(child)?, self.live_columns(self.plan_node(child)));
@@ -207,22 +208,25 @@ impl<'a> Translator<'a> {
     /// Translates a scan, including the node's filter and projection.
     fn translate_scan(&mut self, id: NodeId, scan: &ScanColumns) -> TranslateResult<TranslatedNode> {
         if !scan.system_columns.is_empty() {
-            return reject("system columns");
+            return untranslatable("system columns");
         }
         if scan.whole_row_slot.is_some() {
-            return reject("whole-row references");
+            return untranslatable("whole-row references");
         }
         let RangeKind::Relation { relid, desc, relkind: 'r' | 'm' | 'S' | 't' } =
-            &self.plan.ranges[scan.range].kind
+            &self.plan.ranges[scan.rt_index].kind
         else {
-            return reject("a scan of something other than a table");
+            return untranslatable("a scan of something other than a table");
         };
         let mut columns = Vec::with_capacity(scan.columns.len());
         let mut slots = Vec::with_capacity(scan.columns.len());
         for &(attno, slot) in &scan.columns {
             let attribute = attno as usize - 1;
             let Some(column) = ColumnId::for_attribute(desc, attribute, &self.plan.base_types) else {
-                return reject(format!("columns of {}", layout::type_name(desc.attrs[attribute].type_oid)));
+                return untranslatable(format!(
+                    "columns of {}",
+                    layout::type_name(desc.attrs[attribute].type_oid)
+                ));
             };
             self.set_layout(slot, column.repr)?;
             columns.push(column);
@@ -234,17 +238,17 @@ impl<'a> Translator<'a> {
                 Ok(source) => Some(source),
                 Err(error) => {
                     self.open_error = Some(error);
-                    return reject("a table that cannot be opened");
+                    return untranslatable("a table that cannot be opened");
                 }
             },
         };
         let blocks = source.as_ref().map_or(0, |source| source.heap.nblocks());
         let partitions = match self.reader_set {
-            Some(reader_set) if blocks >= reader_set.min_split_blocks => self.partitions,
-            _ => self.partitions.min((blocks / ROW_GROUP_BLOCKS) as usize).max(1),
+            Some(reader_set) if blocks >= reader_set.min_split_blocks => self.partition_count,
+            _ => self.partition_count.min((blocks / ROW_GROUP_BLOCKS) as usize).max(1),
         };
         let (node, probes) = (self.plan_node(id), self.pending_key_filters.remove(&id).unwrap_or_default());
-        let (ops, wanted) = (self.node_ops(node, probes)?, self.live_columns(node));
+        let (ops, wanted) = (self.filter_and_projection_ops(node, probes)?, self.live_columns(node));
         let outputs: Vec<_> = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
         let schema = output_schema(&outputs, &ops);
         let runner = BatchProcessor {
@@ -259,7 +263,11 @@ impl<'a> Translator<'a> {
     }
 
     /// Returns a node's filter, then the operations in `between`, then its projection.
-    fn node_ops(&mut self, node: &PlanNode, mut between: Vec<BatchOp>) -> TranslateResult<Vec<BatchOp>> {
+    fn filter_and_projection_ops(
+        &mut self,
+        node: &PlanNode,
+        mut between: Vec<BatchOp>,
+    ) -> TranslateResult<Vec<BatchOp>> {
         if let Some(filter) = &node.filter {
             self.check_program(&filter.program)?;
             between.insert(0, BatchOp::Filter(filter.program.clone()));
@@ -282,7 +290,7 @@ impl<'a> Translator<'a> {
         node: &PlanNode,
         input: TranslatedNode,
     ) -> TranslateResult<TranslatedNode> {
-        let (work, wanted) = (self.node_ops(node, Vec::new())?, self.live_columns(node));
+        let (work, wanted) = (self.filter_and_projection_ops(node, Vec::new())?, self.live_columns(node));
         // A nested loop can return many batches without reading any. The program node above it checks for interrupts.
         let needs_check = matches!(node.kind, NodeKind::NestedLoop(_));
         if work.is_empty()
@@ -310,7 +318,7 @@ impl<'a> Translator<'a> {
 
     fn build_union(&self, inputs: Vec<Arc<dyn ExecutionPlan>>) -> TranslateResult<Arc<dyn ExecutionPlan>> {
         let union = UnionExec::try_new(inputs)?;
-        Ok(if self.preserves_order { ChainExec::wrap(union) } else { union })
+        Ok(if self.preserves_order { ConcatPartitionsExec::wrap(union) } else { union })
     }
 
     /// Translates an Append: all rows of each child in turn. Every child writes the same slots.
@@ -323,7 +331,7 @@ impl<'a> Translator<'a> {
             let outputs = wanted.iter().map(|&(slot, repr)| OutputColumn::Slot(slot, repr)).collect();
             let these: Vec<Option<(Slot, Repr)>> = wanted.into_iter().map(Some).collect();
             if columns.as_ref().is_some_and(|columns| *columns != these) {
-                return reject("UNION ALL of columns that lie differently");
+                return untranslatable("UNION ALL of columns that lie differently");
             }
             inputs.push(self.program_exec(built, Vec::new(), outputs));
             columns = Some(these);
@@ -333,7 +341,7 @@ impl<'a> Translator<'a> {
                 Ok(TranslatedNode { exec: self.build_union(inputs)?, columns })
             }
             Some(columns) => Ok(TranslatedNode { exec: inputs.swap_remove(0), columns }),
-            None => reject("a query without tables"),
+            None => untranslatable("a query without tables"),
         }
     }
 }

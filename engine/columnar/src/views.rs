@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// A view array with more data buffers than this is compacted, because each output batch of a join copies the list of
 /// buffers.
-const MAX_BUFFERS: usize = 8;
+const MAX_UNCOMPACTED_BUFFERS: usize = 8;
 
 /// Copies the values of a view array into a new buffer that only it uses.
 pub(crate) fn copy_view_buffers(array: ArrayRef) -> ArrayRef {
@@ -21,7 +21,7 @@ pub(crate) fn copy_view_buffers(array: ArrayRef) -> ArrayRef {
 pub(crate) fn compact_if_wasteful(array: ArrayRef) -> ArrayRef {
     let is_sparse = |buffers: usize, used_bytes: &dyn Fn() -> usize| {
         let held_bytes = array.get_buffer_memory_size().saturating_sub(array.len() * 16);
-        buffers > MAX_BUFFERS || held_bytes > 16 << 10 && held_bytes > 4 * used_bytes()
+        buffers > MAX_UNCOMPACTED_BUFFERS || held_bytes > 16 << 10 && held_bytes > 4 * used_bytes()
     };
     let is_copied = match (array.as_string_view_opt(), array.as_binary_view_opt()) {
         (Some(views), _) => is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()),

@@ -160,7 +160,7 @@ impl WindowExec {
 
 /// Returns the memory to reserve for a batch. The batch counts twice, since the input batches and their concatenation
 /// briefly coexist.
-fn needed_bytes(batch: &RecordBatch) -> usize {
+fn bytes_to_reserve(batch: &RecordBatch) -> usize {
     2 * get_record_batch_memory_size(batch) + ROW_OVERHEAD_BYTES * batch.num_rows()
 }
 
@@ -179,7 +179,7 @@ impl WindowExecution {
     async fn compute_results(self, mut input: BatchStream) -> Result<BatchStream> {
         let mut batches = Vec::new();
         while let Some(batch) = input.try_next().await? {
-            let reserved = self.memory.try_grow(needed_bytes(&batch));
+            let reserved = self.memory.try_grow(bytes_to_reserve(&batch));
             batches.push(batch);
             if reserved.is_err() && self.window.partition_key_count > 0 {
                 return self.compute_spilled(stream::iter(batches).map(Ok).chain(input).boxed()).await;

@@ -54,7 +54,7 @@ pub struct CheckTarget {
 enum CheckKind {
     Pages,
     NotNull,
-    Partition,
+    PartitionBound,
     Check(Oid),
     ForeignKey(Oid),
     Index(Oid),
@@ -131,7 +131,9 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) ->
         all.push(whole("table", CheckKind::Pages));
         let has_not_null = table.attributes.iter().any(|column| table.is_never_null(column.attnum));
         all.extend(has_not_null.then(|| whole("not-null constraints", CheckKind::NotNull)));
-        all.extend(table.class.relispartition.then(|| whole("partition constraint", CheckKind::Partition)));
+        all.extend(
+            table.class.relispartition.then(|| whole("partition constraint", CheckKind::PartitionBound)),
+        );
         all.extend(
             table
                 .check_constraints()
@@ -164,7 +166,7 @@ pub fn list_targets(tx: Transaction<'_>, table: Oid, chosen: &[TableToCheck]) ->
 pub fn check_target(
     tx: Transaction<'_>,
     (table, subject): (Oid, &CheckTarget),
-    progress: &dyn Fn(f64),
+    report_progress: &dyn Fn(f64),
     findings: &mut Vec<Finding>,
 ) -> PgResult<()> {
     if let CheckKind::Skip(reason) = subject.check_kind {
@@ -194,11 +196,11 @@ pub fn check_target(
         // Reload the table, because a constraint validated after the snapshot need not hold for the rows that the
         // snapshot sees.
         let table = scope.relation(table.oid)?;
-        let rows = VisibleRows { scope: &scope, table: &table, heap, progress };
+        let rows = VisibleRows { scope: &scope, table: &table, heap, report_progress };
         match subject.check_kind {
             CheckKind::Pages => rows::check_pages(&rows, findings),
             CheckKind::NotNull => rows::check_not_null(&rows, findings),
-            CheckKind::Partition => rows::check_partition(&rows, findings),
+            CheckKind::PartitionBound => rows::check_partition(&rows, findings),
             CheckKind::Check(constraint) => rows::check_constraint(&rows, constraint, findings),
             CheckKind::Index(index) => index::check_index(&rows, index, findings),
             CheckKind::ForeignKey(_) | CheckKind::Skip(_) => unreachable!("these were dealt with"),
@@ -245,7 +247,7 @@ fn lock_for_check(tx: Transaction<'_>, table: Oid, task: CheckKind) -> PgResult<
         if let Some(busy) = busy {
             drop(scope);
             let locks = tx.session_info.shared.engine.locks();
-            held.drain(..).for_each(|tag| locks.release_early(&tx.session_info.backend, tag, mode));
+            held.drain(..).for_each(|tag| locks.release_before_txn_end(&tx.session_info.backend, tag, mode));
             tx.txn().lock(busy, mode, LockWait::Block)?;
             held.push(busy);
         } else if held.len() == held_before {
@@ -259,7 +261,7 @@ struct VisibleRows<'a> {
     scope: &'a StatementScope<'a>,
     table: &'a Relation,
     heap: Arc<Heap>,
-    progress: &'a dyn Fn(f64),
+    report_progress: &'a dyn Fn(f64),
 }
 
 impl VisibleRows<'_> {
@@ -269,7 +271,7 @@ impl VisibleRows<'_> {
         let (tx, blocks) = (self.scope.tx, f64::from(self.heap.nblocks()));
         self.heap.visit_rows_with_root_tids(&self.scope.snapshot, &mut |root, tuple| {
             tx.session_info.backend.check_for_interrupts()?;
-            (self.progress)(f64::from(root.block) / blocks);
+            (self.report_progress)(f64::from(root.block) / blocks);
             visit(root, tuple)
         })
     }

@@ -62,7 +62,7 @@ struct CopyTarget {
     relation: Arc<Relation>,
     schema: Arc<str>,
     /// The positions in the table of the columns being copied.
-    columns: Vec<usize>,
+    column_positions: Vec<usize>,
 }
 
 impl CopyTarget {
@@ -77,10 +77,10 @@ impl CopyTarget {
         let relation = find_relation(scope, name)?;
         let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
         let schema = schema.map_or_else(|| "".into(), |row| row.nspname.clone());
-        let mut target = CopyTarget { relation, schema, columns: Vec::new() };
+        let mut target = CopyTarget { relation, schema, column_positions: Vec::new() };
         if columns.is_empty() {
             let all = target.relation.desc.attrs.iter().enumerate();
-            target.columns = all
+            target.column_positions = all
                 .filter(|(_, attribute)| !attribute.dropped && attribute.generated == 0)
                 .map(|(at, _)| at)
                 .collect();
@@ -93,12 +93,12 @@ impl CopyTarget {
                 return Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message)
                     .detail("Generated columns cannot be used in COPY."));
             }
-            if target.columns.contains(&at) {
+            if target.column_positions.contains(&at) {
                 let column = column.as_str();
                 let message = format!("column \"{column}\" specified more than once");
                 return Err(PgError::new(code::DUPLICATE_COLUMN, message));
             }
-            target.columns.push(at);
+            target.column_positions.push(at);
         }
         Ok(target)
     }

@@ -6,7 +6,7 @@ pub mod statements;
 
 pub use link::validate_options;
 
-use crate::postgres_fdw::Connections;
+use crate::postgres_fdw::RemoteConnections;
 use crate::remote::StatementOutcome;
 use link::{DblinkConnection, is_connection_lost};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -41,7 +41,7 @@ impl DblinkConnections {
 /// implements the SQL function of the same name.
 pub struct DblinkCall<'a> {
     env: &'a StatementEnv<'a>,
-    links: &'a RefCell<BTreeMap<Option<String>, DblinkConnection>>,
+    connections: &'a RefCell<BTreeMap<Option<String>, DblinkConnection>>,
     connection_name: Option<&'a str>,
     args: &'a [Datum],
     fails_on_error: bool,
@@ -67,7 +67,7 @@ impl<'a> DblinkCall<'a> {
         env.tx.txn().wait_for_observed_commits()?;
         Ok(DblinkCall {
             env,
-            links: &Connections::for_transaction(env.tx).dblink_connections.0,
+            connections: &RemoteConnections::for_transaction(env.tx).dblink_connections.0,
             connection_name,
             args,
             fails_on_error,
@@ -77,21 +77,21 @@ impl<'a> DblinkCall<'a> {
     /// Opens a connection. An unnamed connection replaces the previous unnamed one.
     pub fn connect(&self) -> PgResult<Datum> {
         let key = self.connection_key();
-        if key.is_some() && self.links.borrow().contains_key(&key) {
+        if key.is_some() && self.connections.borrow().contains_key(&key) {
             return Err(PgError::new(code::DUPLICATE_OBJECT, "duplicate connection name"));
         }
-        if key.is_some() && self.links.borrow().len() >= MAX_CONNECTIONS {
+        if key.is_some() && self.connections.borrow().len() >= MAX_CONNECTIONS {
             let message = format!("a session can have at most {MAX_CONNECTIONS} dblink connections");
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let link = DblinkConnection::open(self.env.scope, self.connection_name, self.args[0].as_str()?)?;
-        self.links.borrow_mut().insert(key, link);
+        self.connections.borrow_mut().insert(key, link);
         Ok(status_datum(true))
     }
 
     /// Closes a connection.
     pub fn disconnect(&self) -> PgResult<Datum> {
-        self.links
+        self.connections
             .borrow_mut()
             .remove(&self.connection_key())
             .map(|_| status_datum(true))
@@ -100,14 +100,14 @@ impl<'a> DblinkCall<'a> {
 
     /// Implements the `dblink` function: runs a query and returns its result.
     pub fn query(&self) -> PgResult<DblinkResult> {
-        self.with_named_or_temporary_link(|link| {
+        self.with_named_or_temporary_connection(|link| {
             Ok(DblinkResult::new(self.run(link, self.args[0].as_str()?, "executing query")?, link))
         })
     }
 
     /// Runs a command and returns its command tag.
     pub fn exec(&self) -> PgResult<Datum> {
-        self.with_named_or_temporary_link(|link| {
+        self.with_named_or_temporary_connection(|link| {
             match self.run(link, self.args[0].as_str()?, "executing command")? {
                 None => Ok(status_datum(false)),
                 Some(StatementOutcome::CommandTag(tag)) => Ok(Datum::text(tag)),
@@ -124,7 +124,7 @@ impl<'a> DblinkCall<'a> {
     pub fn open(&self) -> PgResult<Datum> {
         let (cursor, query) = (self.args[0].as_str()?, self.args[1].as_str()?);
         let doing = format!("opening cursor \"{cursor}\"");
-        self.with_link(|link| {
+        self.with_connection(|link| {
             if !link.remote.server_status.is_in_transaction {
                 link.open_cursor_count = self.run(link, "BEGIN", &doing)?.map(|_| 0);
             }
@@ -140,14 +140,14 @@ impl<'a> DblinkCall<'a> {
         let (cursor, count) = (self.args[0].as_str()?, self.args[1].as_int4()?);
         let (sql, doing) =
             (format!("FETCH {count} FROM {cursor}"), format!("fetching from cursor \"{cursor}\""));
-        self.with_link(|link| Ok(DblinkResult::new(self.run(link, &sql, &doing)?, link)))
+        self.with_connection(|link| Ok(DblinkResult::new(self.run(link, &sql, &doing)?, link)))
     }
 
     /// Closes a cursor. Closing the last one commits the transaction if [`DblinkCall::open`] started it.
     pub fn close(&self) -> PgResult<Datum> {
         let cursor = self.args[0].as_str()?;
         let doing = format!("closing cursor \"{cursor}\"");
-        self.with_link(|link| {
+        self.with_connection(|link| {
             if self.run(link, &format!("CLOSE {cursor}"), &doing)?.is_none() {
                 return Ok(status_datum(false));
             }
@@ -159,7 +159,7 @@ impl<'a> DblinkCall<'a> {
 
     /// Sends a query without waiting for its result. Returns 1 if it was sent.
     pub fn send_query(&self) -> PgResult<Datum> {
-        self.with_link(|link| {
+        self.with_connection(|link| {
             link.last_error = None;
             let failure =
                 link.run_recording_error(|remote| remote.send_query(self.args[0].as_str()?).map(|()| None))?;
@@ -175,12 +175,12 @@ impl<'a> DblinkCall<'a> {
 
     /// Returns 1 if [`DblinkCall::get_result`] would wait.
     pub fn is_busy(&self) -> PgResult<Datum> {
-        self.with_link(|link| Ok(Datum::Int4(poll_is_busy(link)?.into())))
+        self.with_connection(|link| Ok(Datum::Int4(poll_is_busy(link)?.into())))
     }
 
     /// Waits for the next statement's result, after a query was sent with `dblink_send_query`.
     pub fn get_result(&self) -> PgResult<DblinkResult> {
-        self.with_link(|link| {
+        self.with_connection(|link| {
             let outcome =
                 link.run_recording_error(|remote| remote.next_outcome(&self.env.tx.work_limits()))?;
             Ok(DblinkResult::new(self.handle_failure(link, outcome, "executing query")?, link))
@@ -189,7 +189,7 @@ impl<'a> DblinkCall<'a> {
 
     /// Sends a cancel request to the other server.
     pub fn cancel_query(&self) -> PgResult<Datum> {
-        self.with_link(|link| {
+        self.with_connection(|link| {
             link.remote.cancel();
             Ok(status_datum(true))
         })
@@ -197,12 +197,12 @@ impl<'a> DblinkCall<'a> {
 
     /// Returns the last query's error message, or `OK`.
     pub fn error_message(&self) -> PgResult<Datum> {
-        self.with_link(|link| Ok(link.last_error.as_deref().map_or(status_datum(true), Datum::text)))
+        self.with_connection(|link| Ok(link.last_error.as_deref().map_or(status_datum(true), Datum::text)))
     }
 
     /// Returns and clears the notifications received so far.
     pub fn get_notify(&self) -> PgResult<Vec<Vec<Datum>>> {
-        self.with_link(|link| {
+        self.with_connection(|link| {
             poll_is_busy(link)
                 .map(|_| link.remote.server_status.notifications.replace(Vec::new()).unwrap_or_default())
         })
@@ -217,9 +217,9 @@ impl<'a> DblinkCall<'a> {
         PgError::new(code::CONNECTION_DOES_NOT_EXIST, format!("connection{name} not available"))
     }
 
-    fn with_link<T>(&self, work: impl FnOnce(&mut DblinkConnection) -> PgResult<T>) -> PgResult<T> {
+    fn with_connection<T>(&self, work: impl FnOnce(&mut DblinkConnection) -> PgResult<T>) -> PgResult<T> {
         work(
-            self.links
+            self.connections
                 .borrow_mut()
                 .get_mut(&self.connection_key())
                 .ok_or_else(|| self.no_connection_error())?,
@@ -228,13 +228,14 @@ impl<'a> DblinkCall<'a> {
 
     /// Runs `work` on the named connection. If there is none by that name, treats the name as a connection target and
     /// connects for this call only.
-    fn with_named_or_temporary_link<T>(
+    fn with_named_or_temporary_connection<T>(
         &self,
         work: impl FnOnce(&mut DblinkConnection) -> PgResult<T>,
     ) -> PgResult<T> {
-        match self.connection_name.filter(|_| !self.links.borrow().contains_key(&self.connection_key())) {
+        match self.connection_name.filter(|_| !self.connections.borrow().contains_key(&self.connection_key()))
+        {
             Some(target) => work(&mut DblinkConnection::open(self.env.scope, None, target)?),
-            None => self.with_link(work),
+            None => self.with_connection(work),
         }
     }
 

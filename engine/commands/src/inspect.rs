@@ -11,7 +11,7 @@ use crate::table_locks::relkind_plural;
 use redoubt_access::Heap;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult, SqlState, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -44,7 +44,7 @@ fn with_locked_relation<T>(
     }
     let result = redoubt_buffer::blocking(|| work(&InspectedRelation::open(tx, oid)?))?;
     acquired.into_iter().for_each(|tag| {
-        tx.session_info.shared.engine.locks().release_early(&tx.session_info.backend, tag, mode)
+        tx.session_info.shared.engine.locks().release_before_txn_end(&tx.session_info.backend, tag, mode)
     });
     Ok(result)
 }

@@ -5,7 +5,7 @@ mod import;
 mod options;
 
 use crate::remote::{ConnectionInfo, RemoteResult, RowCallback, protocol_violation_error};
-pub use connections::Connections;
+pub use connections::RemoteConnections;
 pub(crate) use import::table_definitions;
 pub use options::validate_options;
 use redoubt_analyze::query::CommandType;
@@ -57,7 +57,7 @@ pub fn fetch_rows(
         if !statement.is_plain_scan && scope.tx.subtransaction_depth() > 0 {
             return table.run_without_cursor(&text, None, &mut each);
         }
-        let connections = Connections::for_transaction(scope.tx);
+        let connections = RemoteConnections::for_transaction(scope.tx);
         let number = connections.next_cursor_number();
         sql = format!("DECLARE c{number} NO SCROLL CURSOR FOR {text}; ");
         let unfinished = cursor.replace(number).filter(|earlier| connections.is_cursor_known_open(*earlier));
@@ -116,7 +116,7 @@ pub fn modify_row(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgR
         _ => (format!("DELETE FROM {name} WHERE {place}"), "deletes"),
     };
     table.check_option_allows("updatable", what)?;
-    if change.ignores_conflicts {
+    if change.on_conflict_do_nothing {
         sql += " ON CONFLICT DO NOTHING";
     }
     let returned: Vec<usize> = table.undropped_columns().filter(|_| change.needs_returning).collect();
@@ -170,7 +170,13 @@ impl<'a> OpenForeignTable<'a> {
     }
 
     fn query(&self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
-        Connections::for_transaction(self.scope.tx).query(self.scope, &self.server, self.user, sql, each)
+        RemoteConnections::for_transaction(self.scope.tx).query(
+            self.scope,
+            &self.server,
+            self.user,
+            sql,
+            each,
+        )
     }
 
     /// Runs a remote statement without a cursor. `command` is set for an UPDATE or DELETE.
@@ -189,7 +195,7 @@ impl<'a> OpenForeignTable<'a> {
         )?;
         let tag = self.query(sql, Some(each))?.tag;
         let count = tag.split_once(' ').and_then(|(_, count)| count.parse().ok());
-        count.map(ForeignScanProgress::Changed).ok_or_else(protocol_violation_error)
+        count.map(ForeignScanProgress::RowsChanged).ok_or_else(protocol_violation_error)
     }
 
     fn check_option_allows(&self, option: &str, what: &str) -> PgResult<()> {

@@ -149,13 +149,13 @@ pub struct UsedSequence {
 
 /// The sequences that the session has used, for `currval`, `lastval` and CACHE.
 #[derive(Default)]
-pub struct UsedSequences {
+pub struct SessionSequences {
     sequences: FxHashMap<Oid, UsedSequence>,
     /// The sequence that `nextval` was last called for.
     pub last_used_sequence: Option<Oid>,
 }
 
-impl UsedSequences {
+impl SessionSequences {
     /// Returns the cached state for a sequence. Values reserved from storage that has since been replaced are
     /// discarded.
     pub fn entry(&mut self, sequence: Oid, storage: RelNode) -> &mut UsedSequence {
@@ -175,7 +175,7 @@ impl UsedSequences {
 
     /// Returns all cached state and the last used sequence, for moving the session to another instance.
     pub fn export_for_session_move(&self) -> (Vec<(Oid, UsedSequence)>, Option<Oid>) {
-        let UsedSequences { sequences, last_used_sequence } = self;
+        let SessionSequences { sequences, last_used_sequence } = self;
         (sequences.iter().map(|(sequence, known)| (*sequence, *known)).collect(), *last_used_sequence)
     }
 

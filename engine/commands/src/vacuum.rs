@@ -25,7 +25,7 @@ use redoubt_access::{AccessMethod, Tid, VacuumOptions, VacuumStats, WorkerCount}
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgClass;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DefElem, Ident, Vacuum, VacuumRelation};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
@@ -41,7 +41,7 @@ use truncate::truncate_tail;
 
 /// The options of a VACUUM or ANALYZE.
 #[derive(Clone, Copy, Debug)]
-struct Options {
+struct VacuumCommandOptions {
     analyze: bool,
     verbose: bool,
     skip_locked: bool,
@@ -70,7 +70,7 @@ struct VacuumTarget {
     /// The table's name if the statement lists it. A table included only implicitly has none, and is skipped without a
     /// warning.
     name: Option<Arc<str>>,
-    columns: Vec<i16>,
+    attnums: Vec<i16>,
 }
 
 /// Runs VACUUM, with or without ANALYZE, or an ANALYZE outside a transaction. Each table is processed in its own
@@ -107,7 +107,11 @@ pub fn vacuum(steps: &mut dyn TransactionSteps, statement: &Vacuum) -> PgResult<
 
 /// Vacuums one table. Returns false if it was skipped. For a TOAST table, vacuums the TOASTed values of the table that
 /// owns it.
-fn vacuum_target(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -> PgResult<bool> {
+fn vacuum_target(
+    tx: Transaction<'_>,
+    target: &VacuumTarget,
+    options: VacuumCommandOptions,
+) -> PgResult<bool> {
     // A system catalog's storage is located by a fixed number before any catalog can be read, so it cannot be replaced.
     let moves = options.full && options.process_main && !is_built_in(target.relid);
     let scope = StatementScope::current(tx)?;
@@ -115,11 +119,12 @@ fn vacuum_target(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -
     let owner = toast.map_or(Ok(None), |toast| scope.catalog().owner_of_toast(&toast))?;
     drop(scope);
     let owner =
-        owner.map(|owner| VacuumTarget { relid: owner.oid, name: target.name.clone(), columns: Vec::new() });
+        owner.map(|owner| VacuumTarget { relid: owner.oid, name: target.name.clone(), attnums: Vec::new() });
     let (target, options) = match &owner {
-        Some(owner) => {
-            (owner, Options { process_main: false, process_toast: options.process_main, ..options })
-        }
+        Some(owner) => (
+            owner,
+            VacuumCommandOptions { process_main: false, process_toast: options.process_main, ..options },
+        ),
         None => (target, options),
     };
     if moves {
@@ -184,15 +189,15 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
                 permitted.push(class);
             }
         }
-        let target = |class: PgClass| VacuumTarget { relid: class.oid, name: None, columns: Vec::new() };
+        let target = |class: PgClass| VacuumTarget { relid: class.oid, name: None, attnums: Vec::new() };
         return Ok(permitted.into_iter().map(target).collect());
     }
     let mut targets = Vec::with_capacity(named.len());
     for one in named {
         let relation = scope.require_relation_by_name(&one.name)?;
         if may_maintain(&scope, &relation.class, verb)? {
-            let columns = resolve_column_numbers(&relation, &one.columns)?;
-            targets.push(VacuumTarget { relid: relation.oid, name: Some(relation.name.clone()), columns });
+            let attnums = resolve_column_numbers(&relation, &one.columns)?;
+            targets.push(VacuumTarget { relid: relation.oid, name: Some(relation.name.clone()), attnums });
         }
         if one.only && relation.kind == 'p' && verb == "vacuum" {
             tx.warn(
@@ -212,7 +217,7 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
                 continue;
             }
             let columns = resolve_column_numbers(&child, &one.columns)?;
-            targets.push(VacuumTarget { relid: part, name: None, columns });
+            targets.push(VacuumTarget { relid: part, name: None, attnums: columns });
         }
     }
     Ok(targets)
@@ -224,7 +229,7 @@ fn lock_target(
     tx: Transaction<'_>,
     target: &VacuumTarget,
     mode: LockMode,
-    options: Options,
+    options: VacuumCommandOptions,
     verb: &str,
 ) -> PgResult<Option<Arc<Relation>>> {
     let pass_over = |code, why: &str| {
@@ -258,7 +263,11 @@ fn lock_target(
 }
 
 /// Vacuums a table in place and returns a summary, or `None` if it was skipped.
-fn vacuum_table(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -> PgResult<Option<String>> {
+fn vacuum_table(
+    tx: Transaction<'_>,
+    target: &VacuumTarget,
+    options: VacuumCommandOptions,
+) -> PgResult<Option<String>> {
     let mode = LockMode::ShareUpdateExclusive;
     let Some(relation) = lock_target(tx, target, mode, options, "vacuum")? else { return Ok(None) };
     if relation.kind == 'p' {
@@ -329,7 +338,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &VacuumTarget, options: Options) ->
         table.heap.nblocks(),
         stats.pages_scanned,
         stats.rows_removed,
-        stats.rows_left,
+        stats.rows_remaining,
         stats.rows_recently_dead,
     );
     if options.verbose {
@@ -377,7 +386,7 @@ fn update_relation_sizes(
     } else {
         0.0
     };
-    let rows = (before + stats.rows_left as f64 - stats.rows_recently_dead as f64).max(0.0);
+    let rows = (before + stats.rows_remaining as f64 - stats.rows_recently_dead as f64).max(0.0);
     tx.count_vacuum(
         (relation.database, relation.oid),
         Some((rows, began.elapsed())),
@@ -405,8 +414,8 @@ pub fn autovacuum_table(
     vacuum: bool,
     analyze: bool,
 ) -> PgResult<Option<String>> {
-    let target = VacuumTarget { relid: relation.oid, name: None, columns: Vec::new() };
-    let options = Options {
+    let target = VacuumTarget { relid: relation.oid, name: None, attnums: Vec::new() };
+    let options = VacuumCommandOptions {
         analyze,
         verbose: false,
         // Do not queue for the lock, because a waiting autovacuum would only delay the session that holds it.
@@ -455,8 +464,8 @@ fn resolve_column_numbers(relation: &Relation, named: &[Ident]) -> PgResult<Vec<
     Ok(columns)
 }
 
-fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
-    let mut options = Options {
+fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<VacuumCommandOptions> {
+    let mut options = VacuumCommandOptions {
         analyze: !statement.is_vacuum,
         verbose: false,
         skip_locked: false,
@@ -531,11 +540,12 @@ fn read_options(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<Options> {
 /// Converts a table's autovacuum cost parameters to a batch size in pages and the delay after each batch.
 fn cost_delay(table: &Relation) -> Option<(u32, std::time::Duration)> {
     const DEFAULT_COST_LIMIT: f64 = 200.0;
-    const PAGE_COST: f64 = 2.0;
+    const VACUUM_COST_PER_PAGE: f64 = 2.0;
     let number = |name| table.option(name)?.parse::<f64>().ok();
     let delay_ms =
         number("autovacuum_vacuum_cost_delay").filter(|delay_ms| *delay_ms > 0.0 && *delay_ms <= 100.0)?;
-    let pages = (number("autovacuum_vacuum_cost_limit").unwrap_or(DEFAULT_COST_LIMIT) / PAGE_COST).ceil();
+    let pages =
+        (number("autovacuum_vacuum_cost_limit").unwrap_or(DEFAULT_COST_LIMIT) / VACUUM_COST_PER_PAGE).ceil();
     Some((pages as u32, std::time::Duration::from_secs_f64(delay_ms / 1000.0)))
 }
 
@@ -560,23 +570,23 @@ fn parse_buffer_usage_limit(element: &DefElem) -> PgResult<u32> {
 
 /// Parses the PARALLEL option, the maximum number of workers.
 fn parse_parallel_option(element: &DefElem) -> PgResult<i32> {
-    const MAX_WORKERS: i32 = 1024;
+    const MAX_PARALLEL_WORKERS: i32 = 1024;
     let workers = element.value_text().and_then(|text| text.parse::<i32>().ok());
     match workers {
-        Some(workers @ 0..=MAX_WORKERS) => Ok(workers),
+        Some(workers @ 0..=MAX_PARALLEL_WORKERS) => Ok(workers),
         Some(_) => {
-            let message = format!("parallel workers for vacuum must be between 0 and {MAX_WORKERS}");
+            let message = format!("parallel workers for vacuum must be between 0 and {MAX_PARALLEL_WORKERS}");
             Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)))
         }
         None => {
-            let message = format!("parallel option requires a value between 0 and {MAX_WORKERS}");
+            let message = format!("parallel option requires a value between 0 and {MAX_PARALLEL_WORKERS}");
             Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)))
         }
     }
 }
 
 /// Rejects column lists unless ANALYZE is specified.
-fn check_column_lists(statement: &Vacuum, options: Options) -> PgResult<()> {
+fn check_column_lists(statement: &Vacuum, options: VacuumCommandOptions) -> PgResult<()> {
     if options.analyze || statement.relations.iter().all(|relation| relation.columns.is_empty()) {
         return Ok(());
     }

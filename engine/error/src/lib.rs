@@ -87,7 +87,7 @@ pub struct Report {
     /// The internally generated query (such as one in a function) that the report refers to, and the byte offset in it.
     pub internal_query: Option<(String, Option<usize>)>,
     /// Whether the error must end the statement even in contexts that tolerate invalid input (soft errors).
-    pub is_hard: bool,
+    pub is_hard_error: bool,
     /// Whether the error reports corruption of stored data. The SQLSTATE alone does not show that: RAISE and remote
     /// servers can produce any code, and temporary files are not stored data.
     pub is_corruption: bool,
@@ -150,7 +150,7 @@ impl PgError {
             data_type: None,
             constraint: None,
             internal_query: None,
-            is_hard: false,
+            is_hard_error: false,
             is_corruption: false,
             source: SourceLocation { location: Location::caller(), routine: None },
         }))
@@ -282,7 +282,7 @@ impl PgError {
     /// Marks the error as one that must end the statement even where invalid input is tolerated. Use it for an error
     /// that occurs while a value is parsed but does not mean that the value is invalid.
     pub fn into_hard_error(mut self) -> Self {
-        self.0.is_hard = true;
+        self.0.is_hard_error = true;
         self
     }
 

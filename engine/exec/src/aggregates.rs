@@ -42,7 +42,7 @@ impl AggCallState {
 impl AggCallState {
     /// Drops the state and returns its memory to the reservation.
     pub(crate) fn release(self, reservation: &mut Reservation) -> PgResult<()> {
-        reservation.set(reservation.bytes() - self.reserved_bytes)
+        reservation.set_bytes(reservation.bytes() - self.reserved_bytes)
     }
 }
 
@@ -80,7 +80,7 @@ impl<'a> Exec<'a> {
         self.advance_with_args_at_slot(call, first, state)?;
         let grown = state.state.heap_bytes();
         if grown != state.reserved_bytes {
-            reservation.set(reservation.bytes() + grown - state.reserved_bytes)?;
+            reservation.set_bytes(reservation.bytes() + grown - state.reserved_bytes)?;
             state.reserved_bytes = grown;
         }
         Ok(())
@@ -189,7 +189,7 @@ impl<'a> Exec<'a> {
         if let Some(mut waiting) = state.sorter.take() {
             match &call.finalizer {
                 Some(finalizer) if call.is_hypothetical => {
-                    self.aggregate_hypothetical(call, finalizer, state, &mut waiting)?
+                    self.aggregate_hypothetical_set(call, finalizer, state, &mut waiting)?
                 }
                 _ => self.aggregate_sorted(call, state, &mut waiting)?,
             }
@@ -268,7 +268,7 @@ impl<'a> Exec<'a> {
         rows: &mut ExternalSort<SortedRow>,
     ) -> PgResult<()> {
         rows.finish(&mut |a, b| self.compare_buffered_rows(call, a, b))?;
-        let mut held = self.ctx.storage.work_limits.reserve();
+        let mut held = self.ctx.storage.work_limits.new_reservation();
         let mut previous: Option<Box<[Datum]>> = None;
         while let Some(row) = rows.next(&mut |a, b| self.compare_buffered_rows(call, a, b))? {
             self.ctx.check_for_interrupts()?;
@@ -282,14 +282,14 @@ impl<'a> Exec<'a> {
             }
             row.load(self, &call.input_slots);
             self.advance_transition(call, state)?;
-            held.set(state.state.heap_bytes())?;
+            held.set_bytes(state.state.heap_bytes())?;
         }
         Ok(())
     }
 
     /// Aggregates the sorted rows of a hypothetical-set aggregate. For each row, it passes to the transition function
     /// how that row compares with the hypothetical row and with the previous row.
-    fn aggregate_hypothetical(
+    fn aggregate_hypothetical_set(
         &mut self,
         call: &'a AggCall,
         finalizer: &'a Finalizer,

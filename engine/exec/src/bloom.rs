@@ -62,7 +62,7 @@ pub fn bloom_key_matches(
 }
 
 /// Adds the rows that may satisfy the conditions to `bitmap`, and returns their number.
-pub(crate) fn search<'a>(
+pub(crate) fn search_bloom<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     layout: &BloomLayout,

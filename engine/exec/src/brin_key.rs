@@ -22,7 +22,7 @@ pub(crate) fn encode_brin_key(class: BrinClass, column: &IndexColumn, value: &Da
     Ok(key)
 }
 
-pub(crate) fn condition_test(
+pub(crate) fn brin_condition_test(
     class: BrinClass,
     column: &IndexColumn,
     strategy: u8,

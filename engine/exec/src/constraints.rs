@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, io};
 use redoubt_plan::modify::ModifyTable;
 
 /// The maximum length of a value shown in a message (PostgreSQL's `maxfieldlen`), in bytes.
-const FIELD_MAX_BYTES: usize = 64;
+const MAX_MESSAGE_VALUE_BYTES: usize = 64;
 
 impl<'a> Exec<'a> {
     /// Checks the constraints on the new row of a DML node.
@@ -149,8 +149,10 @@ impl<'a> Exec<'a> {
             if !may_read_all && !written.contains(&attno) && !relations.may_read(rules.relid, &[attno])? {
                 continue;
             }
-            let slot =
-                node.error_columns.get(live).map_or_else(|| node.new_row.column_slot(at), |(slot, _)| *slot);
+            let slot = node
+                .error_message_columns
+                .get(live)
+                .map_or_else(|| node.new_row.column_slot(at), |(slot, _)| *slot);
             names.push(&column.name);
             values.push(if column.is_virtual() {
                 "virtual".into()
@@ -173,8 +175,8 @@ fn value_text(ctx: &ExecContext<'_>, type_oid: u32, value: &Datum) -> String {
     }
     // A value that cannot be printed must not hide the violation.
     let mut text = io::output_string(value, type_oid, ctx.env).unwrap_or_else(|_| "?".to_owned());
-    if text.len() > FIELD_MAX_BYTES {
-        let mut end = FIELD_MAX_BYTES;
+    if text.len() > MAX_MESSAGE_VALUE_BYTES {
+        let mut end = MAX_MESSAGE_VALUE_BYTES;
         while !text.is_char_boundary(end) {
             end -= 1;
         }

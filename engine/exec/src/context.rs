@@ -39,7 +39,7 @@ pub struct Storage<'a> {
     /// The statement's snapshot.
     pub snapshot: Snapshot,
     /// The interface to the session and catalogs, which opens tables by OID.
-    pub relations: &'a dyn Relations,
+    pub relations: &'a dyn SessionInterface,
     /// The statement's limits for memory and temporary files.
     pub work_limits: WorkLimits,
     /// The executor that runs offloaded subtrees. `None` if plans are never offloaded.
@@ -48,7 +48,7 @@ pub struct Storage<'a> {
 
 /// The executor's interface to the session and catalogs. It opens tables by `pg_class.oid`, fires triggers and runs
 /// internal statements.
-pub trait Relations {
+pub trait SessionInterface {
     /// Returns a table's current storage and name. Takes an ACCESS SHARE lock unless the transaction already has a lock
     /// on it.
     ///
@@ -256,7 +256,7 @@ impl Storage<'_> {
                     tree,
                     method,
                     class,
-                    self.work_limits.hash_bytes,
+                    self.work_limits.hash_limit_bytes,
                 )))
             }
             _ => {

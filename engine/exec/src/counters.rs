@@ -110,7 +110,7 @@ impl TransactionScans {
 #[derive(Default)]
 pub(crate) struct NodeScanCounters {
     relation: Option<Arc<Relation>>,
-    transaction: Option<(TransactionScans, u32)>,
+    transaction_counts: Option<(TransactionScans, u32)>,
     pub scans: u64,
     pub tuples_returned: u64,
     pub tuples_fetched: u64,
@@ -119,8 +119,8 @@ pub(crate) struct NodeScanCounters {
 impl NodeScanCounters {
     pub(crate) fn new(x: &Exec<'_>, storage: u32) -> PgResult<Self> {
         let relation = x.ctx.storage.engine.space().relation(RelKey::main(RelNode(storage)))?;
-        let transaction = Some((x.ctx.storage.relations.scan_counters(), storage));
-        Ok(NodeScanCounters { relation, transaction, scans: 0, tuples_returned: 0, tuples_fetched: 0 })
+        let transaction_counts = Some((x.ctx.storage.relations.scan_counters(), storage));
+        Ok(NodeScanCounters { relation, transaction_counts, scans: 0, tuples_returned: 0, tuples_fetched: 0 })
     }
 
     /// Adds the counts to the relation's and the transaction's statistics, and resets the counts to zero.
@@ -136,7 +136,7 @@ impl NodeScanCounters {
             relation.read_stats.record(UsageCounter::RowsReturned, self.tuples_returned);
             relation.read_stats.record(UsageCounter::RowsFetched, self.tuples_fetched);
         }
-        if let Some((scans, storage)) = &self.transaction {
+        if let Some((scans, storage)) = &self.transaction_counts {
             let mut all = scans.lock();
             let own = all.entry(*storage).or_default();
             own.scans += self.scans;

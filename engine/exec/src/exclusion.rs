@@ -82,7 +82,7 @@ pub enum ConflictSearch {
     Gist(Box<GistSearch>),
     /// An equality search in a B-tree or hash index. No other operator needs support there, since an exclusion operator
     /// must be its own commutator.
-    Equal(Box<BTreeScan>),
+    BTreeEquality(Box<BTreeScan>),
 }
 
 impl ConflictSearch {
@@ -92,7 +92,7 @@ impl ConflictSearch {
             let mut key = Vec::new();
             encode_key(index, ctx.env, keys.iter(), &mut key)?;
             let tree = ctx.storage.open_btree(index.file_number)?;
-            return Ok(ConflictSearch::Equal(Box::new(BTreeScan::new(tree, KeyRange::prefix(&key)))));
+            return Ok(ConflictSearch::BTreeEquality(Box::new(BTreeScan::new(tree, KeyRange::prefix(&key)))));
         };
         let mut conditions = Vec::with_capacity(keys.len());
         for (column, (operator, value)) in index.exclusion_operators.iter().zip(keys).enumerate() {
@@ -113,7 +113,7 @@ impl ConflictSearch {
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
         match self {
             ConflictSearch::Gist(search) => search.next_tid(),
-            ConflictSearch::Equal(scan) => Ok(scan.next(Direction::Forward)?.map(|entry| entry.tid)),
+            ConflictSearch::BTreeEquality(scan) => Ok(scan.next(Direction::Forward)?.map(|entry| entry.tid)),
         }
     }
 }

@@ -26,7 +26,7 @@ pub enum ForeignScanProgress {
     /// All rows have been returned.
     Done,
     /// The remote server ran an UPDATE or DELETE that changed this many rows.
-    Changed(usize),
+    RowsChanged(usize),
 }
 
 /// An insert, update or delete of one row in a foreign table.
@@ -44,7 +44,7 @@ pub struct ForeignChange<'a> {
     /// For each column, whether it is written.
     pub written_columns: Vec<bool>,
     /// Whether the statement has ON CONFLICT DO NOTHING.
-    pub ignores_conflicts: bool,
+    pub on_conflict_do_nothing: bool,
     /// Whether the row is being moved from another partition.
     pub is_moved_row: bool,
     /// Whether the row must be returned as it was stored.
@@ -55,5 +55,5 @@ pub struct ForeignChange<'a> {
 /// the statement.
 pub(crate) fn permission_for_range(plan: &Plan, range: usize) -> Option<&Permission> {
     let mut upwards = std::iter::successors(Some(range), |range| plan.ranges[*range].parent);
-    upwards.find_map(|range| plan.permissions.iter().find(|permission| permission.range == range))
+    upwards.find_map(|range| plan.permissions.iter().find(|permission| permission.rt_index == range))
 }

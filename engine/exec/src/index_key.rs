@@ -67,8 +67,8 @@ pub fn encode_key<'v>(
                 let code = hash_code(functions, column, (key_type(column), value), env)?;
                 out.extend_from_slice(&code.to_be_bytes());
             }
-            IndexForm::Brin(layout) if value.is_null() => layout.summarize(at, None, out),
-            IndexForm::Brin(layout) => layout.summarize(
+            IndexForm::Brin(layout) if value.is_null() => layout.summarize_value(at, None, out),
+            IndexForm::Brin(layout) => layout.summarize_value(
                 at,
                 Some(&crate::brin_key::encode_brin_key(layout.classes[at], column, value)?),
                 out,
@@ -159,9 +159,9 @@ pub fn encode_payload<'v>(
 /// Redoubt's own B-tree accepts keys of any length.
 #[cold]
 fn check_compressed_size<'v>(index: &IndexInfo, values: impl Iterator<Item = &'v Datum>) -> PgResult<()> {
-    const ROW_HEADER_BYTES: usize = 8;
+    const PG_INDEX_ROW_HEADER_BYTES: usize = 8;
     const PG_MAX_INDEX_ROW_BYTES: usize = 8191;
-    let (mut bytes, mut stored) = (ROW_HEADER_BYTES, Vec::new());
+    let (mut bytes, mut stored) = (PG_INDEX_ROW_HEADER_BYTES, Vec::new());
     for value in values.take(index.key_column_count) {
         stored.clear();
         value::encode(value, &mut stored)?;

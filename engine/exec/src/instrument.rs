@@ -29,7 +29,7 @@ struct NodeInstrumentation {
 }
 
 /// The start time, if timing is enabled, and the usage counters at the start of a call.
-pub(crate) struct CallStart(Option<Instant>, Usage);
+pub(crate) struct CallStartReadings(Option<Instant>, Usage);
 
 impl Instrumentation {
     pub(crate) fn new(nodes: usize, is_timing_on: bool) -> Self {
@@ -37,12 +37,17 @@ impl Instrumentation {
     }
 
     /// Takes the starting measurements before a node is called.
-    pub(crate) fn start(&self) -> CallStart {
-        CallStart(self.is_timing_on.then(Instant::now), Usage::thread_totals())
+    pub(crate) fn start(&self) -> CallStartReadings {
+        CallStartReadings(self.is_timing_on.then(Instant::now), Usage::thread_totals())
     }
 
     /// Records the measurements after a node has returned.
-    pub(crate) fn stop(&mut self, id: NodeId, CallStart(started, usage_before): CallStart, found: bool) {
+    pub(crate) fn stop(
+        &mut self,
+        id: NodeId,
+        CallStartReadings(started, usage_before): CallStartReadings,
+        found: bool,
+    ) {
         let node = &mut self.nodes[id.index()];
         if let Some(started) = started {
             node.loop_time += started.elapsed();
@@ -90,7 +95,7 @@ impl Exec<'_> {
     }
 
     /// Records one loop of a node that returns a bitmap instead of rows.
-    pub(crate) fn record_bitmap_loop(&mut self, id: NodeId, rows: u64, started: Option<CallStart>) {
+    pub(crate) fn record_bitmap_loop(&mut self, id: NodeId, rows: u64, started: Option<CallStartReadings>) {
         if let Some((instrumentation, started)) = self.instrumentation.as_mut().zip(started) {
             instrumentation.stop(id, started, false);
             instrumentation.end_loop(id);

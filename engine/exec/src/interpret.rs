@@ -84,7 +84,7 @@ pub(crate) trait Interpreter<'a>: Sized {
     #[inline(never)]
     fn run_steps(&mut self, steps: &[Step], mut at: usize) -> PgResult<bool> {
         loop {
-            at = run_plain_steps(steps, at, self.frame_and_caches().0);
+            at = run_infallible_steps(steps, at, self.frame_and_caches().0);
             match steps.get(at) {
                 None => return Ok(true),
                 Some(Step::Require(_)) => return Ok(false),
@@ -126,7 +126,7 @@ pub(crate) trait Interpreter<'a>: Sized {
 /// Runs a compiled expression's steps from index `at` on, as long as they use only the values in `frame` and cannot
 /// fail. Stops at a step of any other kind, or at a filter condition that is not true. Returns the index of that step.
 #[inline(always)]
-pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]) -> usize {
+pub(crate) fn run_infallible_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]) -> usize {
     while let Some(step) = steps.get(at) {
         let mut next = at + 1;
         match *step {
@@ -155,7 +155,7 @@ pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]
                 let holds = frame[arg.index()].is_null() != negated;
                 put!(frame[out.index()], Bool, holds);
             }
-            Step::Field { arg, field, ty, out } if row::copy_field(frame, arg, field, ty, out) => {}
+            Step::Field { arg, field, ty, out } if row::try_copy_field(frame, arg, field, ty, out) => {}
             _ => break,
         }
         at = next;

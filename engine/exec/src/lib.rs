@@ -43,7 +43,7 @@ mod transition_table;
 mod triggers;
 
 pub use bloom::bloom_key_matches;
-pub use context::{ExecContext, OpenTable, Relations, Storage};
+pub use context::{ExecContext, OpenTable, SessionInterface, Storage};
 pub use counters::{ChangeCounts, ScanCounts, TransactionScans};
 pub use exclusion::{ConflictSearch, ConflictingRow, find_conflicting_row, rows_conflict, value_type};
 pub use exec::{ClientRowCallback, Execution, RowCallback, RuleOutput};

@@ -6,8 +6,8 @@ mod rules;
 mod scans;
 
 pub use rules::cannot_see_inserted_rows;
-pub(crate) use rules::{has_no_subquery, is_order_independent, runs_no_other_statement};
-pub(crate) use scans::add_first_scans;
+pub(crate) use rules::{has_no_subquery, is_evaluation_order_independent, no_sql_sees_changes};
+pub(crate) use scans::add_initial_index_searches;
 
 use crate::exec::Exec;
 use crate::node::PlanState;
@@ -34,7 +34,7 @@ pub(crate) struct LookAhead {
 
 #[derive(Default)]
 struct LookAheadBuffer {
-    window: ReadAhead,
+    read_ahead: ReadAhead,
     may_look_ahead: Option<bool>,
     /// The buffered rows. Each holds the input's output values that later nodes need. Restoring the last row leaves the
     /// executor's values as the input left them, so the input can resume.
@@ -96,7 +96,7 @@ impl LookAhead {
     }
 
     fn fill(&mut self, x: &mut Exec<'_>, buffer: &mut LookAheadBuffer) -> PgResult<()> {
-        let window = buffer.window.grow_window(x.ctx.storage.engine.pool());
+        let window = buffer.read_ahead.grow_window(x.ctx.storage.engine.pool());
         if window > 0 && buffer.may_look_ahead.is_none() {
             buffer.may_look_ahead = Some(rules::may_look_ahead(x, self.consumer)?);
         }

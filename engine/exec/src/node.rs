@@ -66,7 +66,7 @@ pub(crate) struct PlanState {
 impl PlanState {
     /// Builds the initial state of a node and its children.
     pub(crate) fn new(plan: &Plan, id: NodeId) -> PlanState {
-        PlanState::wrap(plan, id, build(plan, id))
+        PlanState::from_node_state(plan, id, build(plan, id))
     }
 
     /// Builds the node state for an EvalPlanQual recheck. Each scan returns only the single row being rechecked, except
@@ -84,10 +84,10 @@ impl PlanState {
                 PlanState::for_recheck(plan, child, recheck, rescanned_items)
             }),
         };
-        PlanState::wrap(plan, id, state)
+        PlanState::from_node_state(plan, id, state)
     }
 
-    fn wrap(plan: &Plan, id: NodeId, state: Box<dyn Node>) -> PlanState {
+    fn from_node_state(plan: &Plan, id: NodeId, state: Box<dyn Node>) -> PlanState {
         let node = &plan.nodes[id.index()];
         let has_filter = node.filter.is_some();
         let has_projection = !node.projection_program.steps.is_empty() || !node.deferred_fetches.is_empty();

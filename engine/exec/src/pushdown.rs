@@ -3,7 +3,7 @@
 
 mod roles;
 
-use redoubt_access::{Condition, Heap, Pushdown};
+use redoubt_access::{Heap, Pushdown, PushdownCondition};
 use redoubt_analyze::query::{Call, Expr};
 use redoubt_functions::{Datum, Env, collation};
 use redoubt_page::filter::{MAX_TESTS, OUTCOME_EQUAL, OUTCOME_GREATER, OUTCOME_LESS, OUTCOME_NULL};
@@ -60,10 +60,10 @@ pub fn pushdown_for_scan(
             PushdownMode::Auto if heap.is_worth_pushdown() => false,
             _ => return None,
         };
-    let translator = PushdownTranslator { env: ctx.env, plan, frame, range_index: scan.range };
+    let translator = PushdownTranslator { env: ctx.env, plan, frame, range_index: scan.rt_index };
     // A conjunct that may fail or have side effects must still see the rows that later conjuncts reject.
     let conjuncts = node.filter.iter().flat_map(|filter| &filter.exprs);
-    let conditions: Vec<Condition> =
+    let conditions: Vec<PushdownCondition> =
         conjuncts.clone().map_while(|expr| translator.translate_condition(expr, false, 0)).collect();
     let roles = translator.column_roles(id, scan).filter(|_| conditions.len() == conjuncts.count());
     let pushdown = match scan.whole_row_slot {
@@ -86,7 +86,7 @@ pub(crate) fn prefilter_conditions(x: &crate::exec::Exec<'_>, id: NodeId) -> Opt
     let filter =
         node.filter.as_ref().filter(|_| x.ctx.storage.relations.pushdown_mode() != PushdownMode::Off)?;
     let translator =
-        PushdownTranslator { env: x.ctx.env, plan: x.plan, frame: &x.frame, range_index: scan.range };
+        PushdownTranslator { env: x.ctx.env, plan: x.plan, frame: &x.frame, range_index: scan.rt_index };
     let conditions: Vec<_> =
         filter.exprs.iter().map_while(|expr| translator.translate_condition(expr, false, 0)).collect();
     Pushdown::new(&conditions, 0..0, None).filter(Pushdown::can_filter_rows)
@@ -122,18 +122,18 @@ enum OperandKind {
 
 /// An always-true condition. It replaces a condition that has no side effects and cannot fail, but that storage nodes
 /// cannot evaluate.
-const ALWAYS_TRUE: Condition = Condition::All(Vec::new());
+const ALWAYS_TRUE: PushdownCondition = PushdownCondition::All(Vec::new());
 
 impl PushdownTranslator<'_> {
     /// Translates an expression to a condition that holds whenever the expression is true (or, with `is_negated`,
     /// whenever it is false). Returns `None` unless the expression is known to have no side effects and raise no
     /// errors.
-    fn translate_condition(&self, expr: &Expr, is_negated: bool, depth: u32) -> Option<Condition> {
+    fn translate_condition(&self, expr: &Expr, is_negated: bool, depth: u32) -> Option<PushdownCondition> {
         let join = |is_all: bool, terms| {
-            if is_all != is_negated { Condition::All(terms) } else { Condition::Any(terms) }
+            if is_all != is_negated { PushdownCondition::All(terms) } else { PushdownCondition::Any(terms) }
         };
         let test = |expr, accepted_orderings, value| {
-            Some(Condition::Compare {
+            Some(PushdownCondition::Compare {
                 column: self.as_column(expr)?,
                 accepted_orderings,
                 value,
@@ -245,7 +245,12 @@ impl PushdownTranslator<'_> {
     }
 }
 
-fn make_comparison(column: u16, operands: OperandKind, accepted_orderings: u8, value: &Datum) -> Condition {
+fn make_comparison(
+    column: u16,
+    operands: OperandKind,
+    accepted_orderings: u8,
+    value: &Datum,
+) -> PushdownCondition {
     let (passing, value) = match (operands, value) {
         (_, Datum::Null)
         | (OperandKind::DateAndTimestamp, Datum::Date(_) | Datum::Timestamp(i64::MIN | i64::MAX)) => {
@@ -262,7 +267,7 @@ fn make_comparison(column: u16, operands: OperandKind, accepted_orderings: u8, v
         }
         _ => (accepted_orderings, value.clone()),
     };
-    Condition::Compare {
+    PushdownCondition::Compare {
         column,
         accepted_orderings: passing,
         value,

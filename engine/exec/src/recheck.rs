@@ -17,7 +17,7 @@ use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::equal::datums_identical;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::modify::{MarkedRow, Recheck, SourceMark};
+use redoubt_plan::modify::{FromItemRowMark, MarkedRowIdentity, Recheck};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(crate) struct RecheckRow {
 }
 
 enum RecheckRowData {
-    Version(Tid, Vec<u8>),
+    HeapTuple(Tid, Vec<u8>),
     Values(Vec<(Slot, Datum)>),
 }
 
@@ -41,7 +41,7 @@ enum RecheckRowData {
 pub(crate) type RecheckRows = Arc<[RecheckRow]>;
 
 /// The saved states of subqueries and WITH queries, with their indices.
-struct SavedStates {
+struct SavedSubqueryStates {
     subplans: Vec<(usize, Option<Box<SubPlanState>>)>,
     ctes: Vec<(usize, Option<Box<CteState>>)>,
 }
@@ -49,7 +49,7 @@ struct SavedStates {
 impl RecheckRow {
     /// Creates the row that a FROM item returns during a recheck, from a version of a table's row.
     pub(crate) fn from_version(range_index: usize, table: Oid, tid: Tid, row: &FetchBuf) -> RecheckRow {
-        RecheckRow { range_index, table, row: RecheckRowData::Version(tid, row.bytes().to_vec()) }
+        RecheckRow { range_index, table, row: RecheckRowData::HeapTuple(tid, row.bytes().to_vec()) }
     }
 }
 
@@ -69,7 +69,7 @@ impl<'a> Exec<'a> {
     ) -> PgResult<bool> {
         let mut candidates = newer;
         for mark in &recheck.marks {
-            if candidates.iter().all(|candidate| candidate.range_index != mark.range) {
+            if candidates.iter().all(|candidate| candidate.range_index != mark.rt_index) {
                 candidates.extend(self.row_for_source_mark(mark)?);
             }
         }
@@ -97,8 +97,8 @@ impl<'a> Exec<'a> {
         loop {
             let known = searched.len();
             for mark in recheck.marks.iter().filter(|mark| mark.may_search_other_rows) {
-                if (!found || self.get(mark.tableoid_slot).is_null()) && !searched.contains(&mark.range) {
-                    searched.push(mark.range);
+                if (!found || self.get(mark.tableoid_slot).is_null()) && !searched.contains(&mark.rt_index) {
+                    searched.push(mark.rt_index);
                 }
             }
             if searched.len() == known {
@@ -136,19 +136,19 @@ impl<'a> Exec<'a> {
 
     /// Removes and returns the states of the subqueries and WITH queries that depend on the values in `slots`. Those
     /// states cannot be used in an EvalPlanQual recheck, because their results were computed for the earlier row.
-    fn take_dependent_states(&mut self, slots: &SlotSet) -> SavedStates {
+    fn take_dependent_states(&mut self, slots: &SlotSet) -> SavedSubqueryStates {
         let plan = self.plan;
         let depends = |root: NodeId| plan.nodes[root.index()].external_slots.intersects(slots);
         let subplans = (0..plan.subplans.len()).filter(|at| depends(plan.subplans[*at].root));
         let ctes =
             (0..plan.ctes.len()).filter(|at| plan.ctes[*at].as_ref().is_some_and(|cte| depends(cte.root)));
-        SavedStates {
+        SavedSubqueryStates {
             subplans: subplans.map(|at| (at, self.subplans[at].take())).collect(),
             ctes: ctes.map(|at| (at, self.ctes[at].take())).collect(),
         }
     }
 
-    fn restore_states(&mut self, saved: SavedStates) {
+    fn restore_states(&mut self, saved: SavedSubqueryStates) {
         saved.subplans.into_iter().for_each(|(at, state)| self.subplans[at] = state);
         for (at, state) in saved.ctes {
             // A WITH query that ran during the recheck has had its slots overwritten, so it must restart.
@@ -157,20 +157,24 @@ impl<'a> Exec<'a> {
     }
 
     /// Returns the row that a FROM item contributed to the current row.
-    fn row_for_source_mark(&self, mark: &SourceMark) -> PgResult<Option<RecheckRow>> {
+    fn row_for_source_mark(&self, mark: &FromItemRowMark) -> PgResult<Option<RecheckRow>> {
         let &Datum::Oid(table) = self.get(mark.tableoid_slot) else { return Ok(None) };
         match &mark.row {
-            MarkedRow::Values(slots) => {
+            MarkedRowIdentity::Values(slots) => {
                 let values = slots.iter().map(|slot| (*slot, self.get(*slot).clone())).collect();
-                Ok(Some(RecheckRow { range_index: mark.range, table, row: RecheckRowData::Values(values) }))
+                Ok(Some(RecheckRow {
+                    range_index: mark.rt_index,
+                    table,
+                    row: RecheckRowData::Values(values),
+                }))
             }
-            MarkedRow::Ctid(ctid) => {
+            MarkedRowIdentity::Ctid(ctid) => {
                 let Datum::Tid(place) = self.get(*ctid) else { return Ok(None) };
                 let (tid, mut row) = (Tid::new(place.block, place.slot), FetchBuf::default());
                 if !self.ctx.storage.relations.open(table)?.heap.fetch_ignoring_visibility(tid, &mut row)? {
                     return Err(PgError::internal(format!("the joined row {tid} of table {table} has gone")));
                 }
-                Ok(Some(RecheckRow::from_version(mark.range, table, tid, &row)))
+                Ok(Some(RecheckRow::from_version(mark.rt_index, table, tid, &row)))
             }
         }
     }
@@ -190,7 +194,7 @@ impl<'a> Exec<'a> {
             RecheckRowData::Values(values) => {
                 values.iter().for_each(|(slot, value)| self.set(*slot, value.clone()))
             }
-            RecheckRowData::Version(tid, bytes) => load_row_version(self, id, *tid, bytes)?,
+            RecheckRowData::HeapTuple(tid, bytes) => load_row_version(self, id, *tid, bytes)?,
         }
         // The scan's own search conditions are not part of the filter, so check them here.
         match (&plan.nodes[id.index()].kind, &candidate.row) {
@@ -200,7 +204,7 @@ impl<'a> Exec<'a> {
                 let recheck = node.remote_query.as_ref().and_then(|query| query.recheck.as_ref());
                 recheck.map_or(Ok(true), |filter| self.run(&filter.program))
             }
-            (NodeKind::TidScan(node), RecheckRowData::Version(tid, _))
+            (NodeKind::TidScan(node), RecheckRowData::HeapTuple(tid, _))
                 if node.exprs.iter().all(|expr| expr.as_current_of_call().is_none()) =>
             {
                 crate::nodes::tid_scan::includes_tid(self, node, *tid)
@@ -225,7 +229,7 @@ impl<'a> Exec<'a> {
 /// A node that replaces a scan during an EvalPlanQual recheck, and returns only the row being rechecked.
 pub(crate) struct RecheckRowScan {
     id: NodeId,
-    range: usize,
+    rt_index: usize,
     is_done: bool,
     /// The real scan, if the FROM item is a LATERAL union. Such a union reads the columns of other FROM items, so when
     /// their rows change it may no longer produce the row that it originally contributed.
@@ -233,22 +237,23 @@ pub(crate) struct RecheckRowScan {
 }
 
 impl RecheckRowScan {
-    pub(crate) fn new(plan: &Plan, id: NodeId, range: usize, recheck: &Recheck) -> Self {
-        let is_lateral = recheck.marks.iter().any(|mark| mark.range == range && mark.may_search_other_rows)
-            && plan.nodes[id.index()].external_slots.intersects(&recheck.written_slots);
-        RecheckRowScan { id, range, is_done: false, lateral_scan: is_lateral.then(|| build(plan, id)) }
+    pub(crate) fn new(plan: &Plan, id: NodeId, rt_index: usize, recheck: &Recheck) -> Self {
+        let is_lateral =
+            recheck.marks.iter().any(|mark| mark.rt_index == rt_index && mark.may_search_other_rows)
+                && plan.nodes[id.index()].external_slots.intersects(&recheck.written_slots);
+        RecheckRowScan { id, rt_index, is_done: false, lateral_scan: is_lateral.then(|| build(plan, id)) }
     }
 }
 
 impl Node for RecheckRowScan {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if std::mem::replace(&mut self.is_done, true) || !x.load_recheck_row(self.id, self.range)? {
+        if std::mem::replace(&mut self.is_done, true) || !x.load_recheck_row(self.id, self.rt_index)? {
             return Ok(false);
         }
         let Some(union) = &mut self.lateral_scan else { return Ok(true) };
-        let marked = Vec::from_iter(x.plan.ranges[self.range].column_types.iter().zip(1..).filter_map(
+        let marked = Vec::from_iter(x.plan.ranges[self.rt_index].column_types.iter().zip(1..).filter_map(
             |(ty, attno)| {
-                let slot = *x.plan.column_slots.get(&(self.range, attno))?;
+                let slot = *x.plan.column_slots.get(&(self.rt_index, attno))?;
                 Some((ty.type_oid, slot, x.get(slot).clone()))
             },
         ));

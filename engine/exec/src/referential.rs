@@ -59,7 +59,8 @@ impl RowEvent {
             return Ok(());
         };
         self.write_info = rules;
-        let mut firing = EventProcessor { ctx, events: EventQueue::default(), trigger_tables: Vec::new() };
+        let mut firing =
+            AfterEventProcessor { ctx, events: EventQueue::default(), trigger_tables: Vec::new() };
         firing.fire_and_read_ahead(&self, None)?;
         firing.finish()
     }
@@ -75,19 +76,19 @@ impl RowEvent {
             ForeignAction::NoAction | ForeignAction::Restrict => LockMode::RowShare,
             _ => LockMode::RowExclusive,
         };
-        Some((&key.definition, mode))
+        Some((&key.referencing_relation, mode))
     }
 }
 
 /// Processes events at the end of a statement. Changes made by foreign key actions count as part of the statement, so
 /// their events are added to its queue.
-pub(crate) struct EventProcessor<'a> {
+pub(crate) struct AfterEventProcessor<'a> {
     pub ctx: &'a ExecContext<'a>,
     events: EventQueue,
     pub trigger_tables: Vec<TableTriggerState>,
 }
 
-impl EventProcessor<'_> {
+impl AfterEventProcessor<'_> {
     fn finish(mut self) -> PgResult<()> {
         let storage = self.ctx.storage;
         let mut position = 0;
@@ -136,7 +137,7 @@ impl EventProcessor<'_> {
                 );
                 return Err(PgError::new(code::OBJECT_IN_USE, message));
             }
-            let mut current = EventProcessor {
+            let mut current = AfterEventProcessor {
                 ctx,
                 events: std::mem::take(&mut self.events),
                 trigger_tables: std::mem::take(&mut self.trigger_tables),
@@ -195,7 +196,7 @@ impl Exec<'_> {
         if self.events.end_position() == 0 && self.trigger_tables.is_empty() {
             return Ok(());
         }
-        let mut firing = EventProcessor {
+        let mut firing = AfterEventProcessor {
             ctx: self.ctx,
             events: std::mem::take(&mut self.events),
             trigger_tables: Vec::new(),

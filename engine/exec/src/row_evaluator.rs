@@ -1,7 +1,7 @@
 //! Evaluates compiled expressions over rows that do not come from plan nodes.
 
 use crate::context::ExecContext;
-use crate::interpret::{ArrayCache, Interpreter, run_plain_steps};
+use crate::interpret::{ArrayCache, Interpreter, run_infallible_steps};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env};
 use redoubt_plan::program::{Program, SlotUse};
@@ -58,7 +58,7 @@ impl RowEvaluator {
 /// program reads its leading input columns where they already are in the frame, for example in a routine's variables.
 /// All its other values live in its own region of the frame.
 pub struct SharedFrameProgram {
-    source: Arc<RowProgram>,
+    original_program: Arc<RowProgram>,
     program: Program,
     array_caches: Vec<Option<ArrayCache>>,
     frame_region: Range<usize>,
@@ -67,7 +67,7 @@ pub struct SharedFrameProgram {
     copied_column_slots: Range<usize>,
     /// The frame positions of intermediate values, which are cleared after each run. Otherwise one could keep a second
     /// reference to a variable's large value, and the next change to that variable would have to copy the value.
-    temporaries: Vec<usize>,
+    temporary_positions: Vec<usize>,
     output_slot: usize,
 }
 
@@ -76,12 +76,12 @@ impl SharedFrameProgram {
     /// in `frame` of the program's leading input columns. If `replaced` is given, its region of the frame is reused
     /// when large enough.
     pub fn new(
-        source: Arc<RowProgram>,
+        original_program: Arc<RowProgram>,
         columns: &[usize],
         frame: &mut Vec<Datum>,
         replaced: Option<Self>,
     ) -> Self {
-        let initial = &source.plan.frame;
+        let initial = &original_program.plan.frame;
         let free = replaced.map_or(0..0, |replaced| replaced.frame_region);
         frame[free.clone()].fill(Datum::Null);
         let frame_region =
@@ -89,38 +89,40 @@ impl SharedFrameProgram {
         frame.resize(frame.len().max(frame_region.end), Datum::Null);
         frame[frame_region.start..][..initial.len()].clone_from_slice(initial);
 
-        let (row, output_slot) =
-            (source.first_row_slot.index(), frame_region.start + source.output_slots[0].index());
-        let copied_column_slots =
-            frame_region.start + row + columns.len()..frame_region.start + row + source.column_count;
-        let (mut program, mut temporaries) =
-            (source.program.clone(), Vec::from_iter(copied_column_slots.clone()));
+        let (row, output_slot) = (
+            original_program.first_row_slot.index(),
+            frame_region.start + original_program.output_slots[0].index(),
+        );
+        let copied_column_slots = frame_region.start + row + columns.len()
+            ..frame_region.start + row + original_program.column_count;
+        let (mut program, mut temporary_positions) =
+            (original_program.program.clone(), Vec::from_iter(copied_column_slots.clone()));
         // Argument lists have their own slots, so they stay consecutive.
         program.visit_slots(&mut |slot, used| {
             let column = slot.index().checked_sub(row).and_then(|at| columns.get(at));
             assert!(column.is_none() || used == SlotUse::Read, "an expression does not write its columns");
             *slot = Slot(column.copied().unwrap_or(frame_region.start + slot.index()) as u32);
             if used == SlotUse::WriteAllocated && slot.index() != output_slot {
-                temporaries.push(slot.index());
+                temporary_positions.push(slot.index());
             }
         });
-        temporaries.sort_unstable();
-        temporaries.dedup();
-        let arrays = new_array_caches(&source.plan);
+        temporary_positions.sort_unstable();
+        temporary_positions.dedup();
+        let arrays = new_array_caches(&original_program.plan);
         SharedFrameProgram {
-            source,
+            original_program,
             program,
             array_caches: arrays,
             frame_region,
             copied_column_slots,
-            temporaries,
+            temporary_positions,
             output_slot,
         }
     }
 
     /// Returns the original program, from before it was relocated into the shared frame.
     pub fn source(&self) -> &Arc<RowProgram> {
-        &self.source
+        &self.original_program
     }
 
     /// Returns the slots in which the caller must store, before each run, the columns that the program does not read in
@@ -136,8 +138,8 @@ impl SharedFrameProgram {
     /// Returns any error from the expression.
     #[inline(always)]
     pub fn run(&mut self, frame: &mut [Datum], env: &dyn Env) -> PgResult<usize> {
-        let at = run_plain_steps(&self.program.steps, 0, frame);
-        if at < self.program.steps.len() || !self.temporaries.is_empty() {
+        let at = run_infallible_steps(&self.program.steps, 0, frame);
+        if at < self.program.steps.len() || !self.temporary_positions.is_empty() {
             self.run_remaining_steps(at, frame, env)?;
         }
         Ok(self.output_slot)
@@ -146,14 +148,14 @@ impl SharedFrameProgram {
     #[inline(never)]
     fn run_remaining_steps(&mut self, at: usize, frame: &mut [Datum], env: &dyn Env) -> PgResult<()> {
         let mut interpreter = StandaloneInterpreter {
-            plan: &self.source.plan,
+            plan: &self.original_program.plan,
             env,
             frame,
             array_caches: &mut self.array_caches,
         };
         let steps = &self.program.steps;
         let result = if at < steps.len() { interpreter.run_steps(steps, at).map(drop) } else { Ok(()) };
-        self.temporaries.iter().for_each(|slot| frame[*slot].set(Datum::Null));
+        self.temporary_positions.iter().for_each(|slot| frame[*slot].set(Datum::Null));
         result
     }
 }

@@ -5,7 +5,7 @@ use redoubt_plan::{Plan, Slot};
 use std::ops::Range;
 
 /// The largest capacity that the buffer of raw text columns keeps while the execution is cached between runs.
-const MAX_RETAINED_BYTES: usize = 512;
+const MAX_IDLE_BUFFER_BYTES: usize = 512;
 
 /// The text columns of the current result row that are not converted to datums, kept as their stored UTF-8 bytes.
 pub struct RawTextColumns {
@@ -44,6 +44,6 @@ impl RawTextColumns {
 
     pub(crate) fn shrink(&mut self) {
         self.clear();
-        self.bytes.shrink_to(MAX_RETAINED_BYTES);
+        self.bytes.shrink_to(MAX_IDLE_BUFFER_BYTES);
     }
 }

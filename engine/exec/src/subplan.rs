@@ -144,7 +144,7 @@ impl<'a> Exec<'a> {
             SubPlanKind::Array { element_type, multidim } => {
                 self.collect_subplan_array(subplan, state, *element_type, *multidim)
             }
-            SubPlanKind::Quantified { any, test, .. } => self.evaluate_quantified(state, *any, test),
+            SubPlanKind::Quantified { is_any, test, .. } => self.evaluate_quantified(state, *is_any, test),
             SubPlanKind::HashedAny { .. } => unreachable!("handled above"),
         }
     }
@@ -177,7 +177,7 @@ impl<'a> Exec<'a> {
         multidim: bool,
     ) -> PgResult<Datum> {
         let mut elements = Vec::new();
-        let mut held = self.ctx.storage.work_limits.reserve();
+        let mut held = self.ctx.storage.work_limits.new_reservation();
         while state.root.next(self)? {
             let value = self.get(subplan.columns[0]);
             held.add(size_of::<Datum>() + value.payload_bytes())?;
@@ -276,7 +276,7 @@ impl<'a> Exec<'a> {
         let mut hashed = HashedSubPlan {
             rows: RowSet::new(&self.ctx.storage.work_limits, slots.len()),
             rows_with_nulls: RowStore::new(slots.len()),
-            reservation: self.ctx.storage.work_limits.reserve(),
+            reservation: self.ctx.storage.work_limits.new_reservation(),
         };
         while state.root.next(self)? {
             if slots.iter().any(|slot| self.get(*slot).is_null()) {

@@ -47,7 +47,7 @@ impl TableReader {
 
     /// Opens the table of a scan, and enables the fast path if the scan's columns allow it.
     pub(crate) fn for_scan(x: &Exec<'_>, scan: &ScanColumns) -> PgResult<Self> {
-        let mut reader = Self::open(x, scan.range)?;
+        let mut reader = Self::open(x, scan.rt_index)?;
         let mut attrs = scan.columns.iter().map(|(attno, _)| &reader.desc.attrs[*attno as usize - 1]);
         if attrs.all(|attr| {
             !attr.dropped
@@ -270,7 +270,7 @@ pub(crate) fn load_row_version(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[
         NodeKind::TidScan(node) => &node.scan,
         _ => return Err(PgError::internal("only a table scan delivers a table's row")),
     };
-    let reader = TableReader::open(x, scan.range)?;
+    let reader = TableReader::open(x, scan.rt_index)?;
     let tuple = TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))?;
     reader.load_row(scan, tid, tuple.into(), x)
 }

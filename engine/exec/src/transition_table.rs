@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The old or new rows of one table, each as a record. A trigger's queries receive it as a parameter, which keeps it
 /// alive, since a cursor may outlive the trigger that opened it.
 #[derive(Debug, Default)]
-pub struct TransitionTable(Option<Arc<SharedStore>>);
+pub struct TransitionTable(Option<Arc<SharedTupleStore>>);
 
 #[derive(Debug, Default)]
-struct SharedStore(Mutex<TupleStore>);
+struct SharedTupleStore(Mutex<TupleStore>);
 
-impl TableValue for SharedStore {
+impl TableValue for SharedTupleStore {
     fn row_count(&self) -> usize {
         lock(self).len()
     }
@@ -26,14 +26,14 @@ impl TupleStore {
     /// that reads the set several times can then share the store. Copying it instead could fail after the function has
     /// already had its side effects.
     pub fn into_shared_result_set(self) -> Rows {
-        Box::new(std::iter::once(Ok(Datum::Table(Arc::new(SharedStore(Mutex::new(self)))))))
+        Box::new(std::iter::once(Ok(Datum::Table(Arc::new(SharedTupleStore(Mutex::new(self)))))))
     }
 }
 
 impl TransitionTable {
     /// Returns the table as a parameter value.
     pub fn to_datum(&self) -> Datum {
-        let shared: Arc<SharedStore> = self.0.clone().unwrap_or_default();
+        let shared: Arc<SharedTupleStore> = self.0.clone().unwrap_or_default();
         Datum::Table(shared)
     }
 
@@ -59,7 +59,7 @@ impl TransitionTable {
     /// Returns row number `row` (0-based) of the transition table that `parameter` holds, or `None` past the end.
     pub(crate) fn row_at(parameter: &Datum, row: usize) -> PgResult<Option<Datum>> {
         let store = match parameter {
-            Datum::Table(table) => (&**table as &dyn Any).downcast_ref::<SharedStore>(),
+            Datum::Table(table) => (&**table as &dyn Any).downcast_ref::<SharedTupleStore>(),
             _ => None,
         };
         let mut store = lock(store.ok_or_else(|| parameter.mismatch("table"))?);
@@ -69,6 +69,6 @@ impl TransitionTable {
 
 /// Locks the store, ignoring poisoning. That is safe because only the session's own thread takes the lock, and it does
 /// not use the store again after a panic.
-fn lock(store: &SharedStore) -> MutexGuard<'_, TupleStore> {
+fn lock(store: &SharedTupleStore) -> MutexGuard<'_, TupleStore> {
     store.0.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,7 +3,7 @@
 
 mod after;
 
-use crate::context::{ExecContext, Relations};
+use crate::context::{ExecContext, SessionInterface};
 use crate::exec::Exec;
 use crate::transition_table::TransitionTable;
 use redoubt_access::{FetchBuf, Tid};
@@ -52,7 +52,7 @@ impl RowTids {
 ///
 /// # Errors
 /// Fails if the row's page cannot be read.
-pub fn system_columns_at(relations: &dyn Relations, relid: Oid, tid: Tid) -> PgResult<[Datum; 6]> {
+pub fn system_columns_at(relations: &dyn SessionInterface, relid: Oid, tid: Tid) -> PgResult<[Datum; 6]> {
     let mut row = FetchBuf::default();
     let is_stored =
         tid != Tid::INVALID && relations.open(relid)?.heap.fetch_ignoring_visibility(tid, &mut row)?;
@@ -78,7 +78,7 @@ impl<'a> TriggerFiring<'a> {
     }
 
     /// Runs an AFTER trigger for a change made by `user`.
-    fn fire_after_trigger(&self, relations: &dyn Relations, user: Oid) -> PgResult<()> {
+    fn fire_after_trigger(&self, relations: &dyn SessionInterface, user: Oid) -> PgResult<()> {
         let user = Behavior::TriggersKeepRole.choose(user, relations.current_user());
         relations.run_as_user(user, &mut || relations.fire_trigger(self).map(drop))
     }
@@ -87,7 +87,7 @@ impl<'a> TriggerFiring<'a> {
     ///
     /// # Errors
     /// Returns any error from evaluating the condition.
-    pub fn should_fire(&self, relations: &dyn Relations) -> PgResult<bool> {
+    pub fn should_fire(&self, relations: &dyn SessionInterface) -> PgResult<bool> {
         Ok(relations.is_trigger_enabled(self.trigger) && relations.trigger_condition_passes(self)?)
     }
 }

@@ -29,18 +29,18 @@ enum ScheduleKind {
 
 /// The five crontab fields, each as a bit mask with one bit per matching value.
 struct CronFields {
-    minutes: u64,
-    hours: u64,
-    days: u64,
-    months: u64,
-    weekdays: u64,
+    minute_mask: u64,
+    hour_mask: u64,
+    day_of_month_mask: u64,
+    month_mask: u64,
+    weekday_mask: u64,
     /// Whether both the day of the month and the day of the week are restricted. If so, a day only has to match one of
     /// them.
     matches_either_day: bool,
     /// Whether the hour field starts with `*`. When clocks go back and an hour repeats, such a job runs in both
     /// occurrences of that hour.
-    is_any_hour: bool,
-    is_any_minute: bool,
+    is_hour_wildcard: bool,
+    is_minute_wildcard: bool,
 }
 
 impl CronSchedule {
@@ -81,7 +81,7 @@ impl CronSchedule {
     pub fn clock_tolerance_us(&self) -> i64 {
         match &self.0 {
             ScheduleKind::Seconds(_) => 0,
-            ScheduleKind::Fields(fields) if fields.is_any_hour || fields.is_any_minute => MINUTE_US,
+            ScheduleKind::Fields(fields) if fields.is_hour_wildcard || fields.is_minute_wildcard => MINUTE_US,
             ScheduleKind::Fields(_) => Self::MAX_CLOCK_JUMP_US,
         }
     }
@@ -111,7 +111,7 @@ impl CronSchedule {
         let unshifted_us = after_us + (local_us - local_after_us);
         let shown_us = local(unshifted_us)?;
         let is_due_too =
-            fields.is_any_hour && fields.next_matching_time(ctx, shown_us - 1)? == Some(shown_us);
+            fields.is_hour_wildcard && fields.next_matching_time(ctx, shown_us - 1)? == Some(shown_us);
         Ok(Some(if is_due_too { next_us.min(unshifted_us) } else { next_us }))
     }
 }
@@ -122,14 +122,18 @@ impl CronFields {
         let [minutes, hours, days, months, weekdays, ..] = *words else { return None };
         let sunday_twice = parse_field(weekdays, 0..=7, WEEKDAYS)?;
         Some(CronFields {
-            minutes: parse_field(minutes, 0..=59, &[])?,
-            hours: parse_field(hours, 0..=23, &[])?,
-            days: if days == "$" { LAST_DAY_OF_MONTH_BIT } else { parse_field(days, 1..=31, &[])? },
-            months: parse_field(months, 1..=12, MONTHS)?,
-            weekdays: sunday_twice | sunday_twice >> 7,
+            minute_mask: parse_field(minutes, 0..=59, &[])?,
+            hour_mask: parse_field(hours, 0..=23, &[])?,
+            day_of_month_mask: if days == "$" {
+                LAST_DAY_OF_MONTH_BIT
+            } else {
+                parse_field(days, 1..=31, &[])?
+            },
+            month_mask: parse_field(months, 1..=12, MONTHS)?,
+            weekday_mask: sunday_twice | sunday_twice >> 7,
             matches_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
-            is_any_hour: hours.starts_with('*'),
-            is_any_minute: minutes.starts_with('*'),
+            is_hour_wildcard: hours.starts_with('*'),
+            is_minute_wildcard: minutes.starts_with('*'),
         })
     }
 
@@ -141,7 +145,7 @@ impl CronFields {
             if self.matches_day(ctx, day)? {
                 let mut minutes = (first - day * MINUTES_PER_DAY).max(0)..MINUTES_PER_DAY;
                 if let Some(at) =
-                    minutes.find(|at| has_bit(self.hours, at / 60) && has_bit(self.minutes, at % 60))
+                    minutes.find(|at| has_bit(self.hour_mask, at / 60) && has_bit(self.minute_mask, at % 60))
                 {
                     return Ok((day * MINUTES_PER_DAY + at).checked_mul(MINUTE_US));
                 }
@@ -155,15 +159,15 @@ impl CronFields {
             let args = [Datum::text(name), Datum::Timestamp(day.saturating_mul(MINUTES_PER_DAY * MINUTE_US))];
             Ok(call_built_in(ctx, "timestamp_part", &args)?.as_float8()? as i64)
         };
-        if !has_bit(self.months, part("month", day)?) {
+        if !has_bit(self.month_mask, part("month", day)?) {
             return Ok(false);
         }
-        let by_month = if self.days == LAST_DAY_OF_MONTH_BIT {
+        let by_month = if self.day_of_month_mask == LAST_DAY_OF_MONTH_BIT {
             part("day", day + 1)? == 1
         } else {
-            has_bit(self.days, part("day", day)?)
+            has_bit(self.day_of_month_mask, part("day", day)?)
         };
-        let by_week = has_bit(self.weekdays, part("dow", day)?);
+        let by_week = has_bit(self.weekday_mask, part("dow", day)?);
         Ok(if self.matches_either_day { by_month || by_week } else { by_month && by_week })
     }
 }

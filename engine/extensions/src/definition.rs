@@ -74,7 +74,7 @@ pub struct Argument {
 pub struct Function {
     pub name: String,
     pub arguments: Vec<Argument>,
-    pub result: String,
+    pub result_type: String,
     pub returns_set: bool,
     /// The Rust implementation. `None` for aggregates, SQL functions, and functions that the session implements.
     pub implementation: Option<ExtensionSymbol>,
@@ -186,7 +186,7 @@ impl ExtensionDefinition {
         self.functions.push_mut(Function {
             name: name.into(),
             arguments: parse_arguments(list),
-            result: result.trim_start_matches("setof ").into(),
+            result_type: result.trim_start_matches("setof ").into(),
             returns_set: result.starts_with("setof "),
             implementation,
             body: None,
@@ -392,7 +392,7 @@ impl Function {
         self
     }
 
-    pub fn support(&mut self, function: &'static str) -> &mut Self {
+    pub fn with_support_function(&mut self, function: &'static str) -> &mut Self {
         self.support_function = Some(function);
         self
     }
@@ -430,7 +430,7 @@ impl Function {
 
     /// Declares an operator for this function, with the given commutator.
     pub fn operator_with_commutator(&mut self, name: &str, commutator: &str) -> &mut Self {
-        let estimator = if self.result == "bool" { "matching" } else { "" };
+        let estimator = if self.result_type == "bool" { "matching" } else { "" };
         self.comparison_operator(name, commutator, "", estimator)
     }
 

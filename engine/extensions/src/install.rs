@@ -36,7 +36,7 @@ struct Installer<'a> {
     ddl: Ddl<'a>,
     extension: &'a Extension,
     definition: &'a ExtensionDefinition,
-    address: ObjectAddress,
+    extension_address: ObjectAddress,
     schema: Oid,
     owner: Oid,
     /// The OIDs of the functions created so far, by name. For an overloaded name, this is the one created last.
@@ -58,7 +58,7 @@ impl Extension {
             extname: self.name.into(),
             extowner: owner,
             extnamespace: schema,
-            extrelocatable: self.script().is_empty(),
+            extrelocatable: self.post_install_script().is_empty(),
             extversion: version.into(),
             extconfig: None,
             extcondition: None,
@@ -83,9 +83,9 @@ impl<'a> Installer<'a> {
         row: &PgExtension,
         owner: Oid,
     ) -> Self {
-        let (address, schema) = (ObjectAddress::new(class::EXTENSION, row.oid), row.extnamespace);
+        let (extension_address, schema) = (ObjectAddress::new(class::EXTENSION, row.oid), row.extnamespace);
         let (functions, families) = Default::default();
-        Installer { ddl, extension, definition, address, schema, owner, functions, families }
+        Installer { ddl, extension, definition, extension_address, schema, owner, functions, families }
     }
 
     fn install_objects(&mut self) -> PgResult<()> {
@@ -121,7 +121,11 @@ impl<'a> Installer<'a> {
     }
 
     fn add_member(&self, class: Oid, oid: Oid) -> PgResult<()> {
-        self.ddl.record_dependency(ObjectAddress::new(class, oid), self.address, DependencyKind::Extension)
+        self.ddl.record_dependency(
+            ObjectAddress::new(class, oid),
+            self.extension_address,
+            DependencyKind::Extension,
+        )
     }
 
     /// Creates an object that consists of one catalog row. It becomes a member of the extension, unless it is part of

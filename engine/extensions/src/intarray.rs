@@ -44,10 +44,10 @@ const INDEXED_OPERATORS: &[(i16, &str, &str)] = &[
     (MATCHES_STRATEGY, "@@", "query_int"),
 ];
 
-type Query = BooleanQuery<i32>;
+type QueryInt = BooleanQuery<i32>;
 
 /// An array's elements in their original order.
-struct List(Vec<i32>);
+struct IntList(Vec<i32>);
 
 /// An array's elements, sorted and without duplicates.
 struct Set(Vec<i32>);
@@ -57,12 +57,12 @@ fn define_objects(x: &mut ExtensionDefinition) {
     x.key_type("intbig_gkey");
     x.function(
         "boolop(int4[], query_int) bool",
-        scalar!(|set: Set, query: Query| query.evaluate(|n| Ok(set.contains(n)))),
+        scalar!(|set: Set, query: QueryInt| query.evaluate(|n| Ok(set.contains(n)))),
     )
     .operator_with_commutator("@@", "~~");
     x.function(
         "rboolop(query_int, int4[]) bool",
-        scalar!(|query: Query, set: Set| query.evaluate(|n| Ok(set.contains(n)))),
+        scalar!(|query: QueryInt, set: Set| query.evaluate(|n| Ok(set.contains(n)))),
     )
     .operator_with_commutator("~~", "@@");
     define_sets(x);
@@ -81,29 +81,35 @@ fn define_objects(x: &mut ExtensionDefinition) {
 fn define_sets(x: &mut ExtensionDefinition) {
     x.function(
         "_int_contains(int4[], int4[]) bool",
-        scalar!(|a: Set, b: List| b.0.iter().all(|n| a.contains(n))),
+        scalar!(|a: Set, b: IntList| b.0.iter().all(|n| a.contains(n))),
     )
     .operator_with_commutator("@>", "<@");
     x.function(
         "_int_contained(int4[], int4[]) bool",
-        scalar!(|a: List, b: Set| a.0.iter().all(|n| b.contains(n))),
+        scalar!(|a: IntList, b: Set| a.0.iter().all(|n| b.contains(n))),
     )
     .operator_with_commutator("<@", "@>");
     x.function(
         "_int_overlap(int4[], int4[]) bool",
-        scalar!(|a: List, b: Set| a.0.iter().any(|n| b.contains(n))),
+        scalar!(|a: IntList, b: Set| a.0.iter().any(|n| b.contains(n))),
     )
     .operator_with_commutator("&&", "&&");
-    x.function("_int_same(int4[], int4[]) bool", scalar!(|a: List, b: List| sorted(a.0) == sorted(b.0)));
-    x.function("_int_different(int4[], int4[]) bool", scalar!(|a: List, b: List| sorted(a.0) != sorted(b.0)));
+    x.function(
+        "_int_same(int4[], int4[]) bool",
+        scalar!(|a: IntList, b: IntList| sorted(a.0) == sorted(b.0)),
+    );
+    x.function(
+        "_int_different(int4[], int4[]) bool",
+        scalar!(|a: IntList, b: IntList| sorted(a.0) != sorted(b.0)),
+    );
     x.function(
         "_int_union(int4[], int4[]) int4[]",
-        scalar!(|a: List, b: List| uniq(sorted([a.0, b.0].concat()))),
+        scalar!(|a: IntList, b: IntList| uniq(sorted([a.0, b.0].concat()))),
     )
     .operator_with_commutator("|", "|");
     x.function(
         "intset_union_elem(int4[], int4) int4[]",
-        scalar!(|a: List, n: i32| uniq(sorted([a.0, vec![n]].concat()))),
+        scalar!(|a: IntList, n: i32| uniq(sorted([a.0, vec![n]].concat()))),
     )
     .operator("|");
     x.function(
@@ -116,7 +122,7 @@ fn define_sets(x: &mut ExtensionDefinition) {
         scalar!(|a: Set, b: Set| retain_matching(a.0, |n| !b.contains(n))),
     )
     .operator("-");
-    x.function("intset(int4) int4[]", scalar!(|n: i32| List(vec![n])));
+    x.function("intset(int4) int4[]", scalar!(|n: i32| IntList(vec![n])));
 }
 
 fn define_lists(x: &mut ExtensionDefinition) {
@@ -127,48 +133,52 @@ fn define_lists(x: &mut ExtensionDefinition) {
     x.function("sort_desc(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "desc")));
     x.function(
         "uniq(int4[]) int4[]",
-        scalar!(|a: &Datum| array_with_same_bounds(a, uniq(List::from_datum(a)?.0))),
+        scalar!(|a: &Datum| array_with_same_bounds(a, uniq(IntList::from_datum(a)?.0))),
     );
     x.function(
         "idx(int4[], int4) int4",
-        scalar!(|a: List, n: i32| a.0.iter().position(|m| *m == n).map_or(0, |at| at as i32 + 1)),
+        scalar!(|a: IntList, n: i32| a.0.iter().position(|m| *m == n).map_or(0, |at| at as i32 + 1)),
     )
     .operator("#");
     x.function(
         "subarray(int4[], int4, int4) int4[]",
-        scalar!(|a: List, start: i32, len: i32| subarray(&a.0, start.into(), len.into())),
+        scalar!(|a: IntList, start: i32, len: i32| subarray(&a.0, start.into(), len.into())),
     );
     x.function(
         "subarray(int4[], int4) int4[]",
-        scalar!(|a: List, start: i32| subarray(&a.0, start.into(), 0)),
+        scalar!(|a: IntList, start: i32| subarray(&a.0, start.into(), 0)),
     );
     x.function(
         "intarray_push_elem(int4[], int4) int4[]",
-        scalar!(|a: List, n: i32| List([a.0, vec![n]].concat())),
+        scalar!(|a: IntList, n: i32| IntList([a.0, vec![n]].concat())),
     )
     .operator("+");
     x.function(
         "intarray_push_array(int4[], int4[]) int4[]",
-        scalar!(|a: List, b: List| List([a.0, b.0].concat())),
+        scalar!(|a: IntList, b: IntList| IntList([a.0, b.0].concat())),
     )
     .operator("+");
     x.function(
         "intarray_del_elem(int4[], int4) int4[]",
         scalar!(|a: &Datum, n: i32| array_with_same_bounds(
             a,
-            retain_matching(List::from_datum(a)?.0, |m| *m != n)
+            retain_matching(IntList::from_datum(a)?.0, |m| *m != n)
         )),
     )
     .operator("-");
 }
 
-impl FromDatum<'_> for List {
+impl FromDatum<'_> for IntList {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        non_null_elements(&*datum.as_array()?)?.iter().map(Datum::as_int4).collect::<PgResult<_>>().map(List)
+        non_null_elements(&*datum.as_array()?)?
+            .iter()
+            .map(Datum::as_int4)
+            .collect::<PgResult<_>>()
+            .map(IntList)
     }
 }
 
-impl IntoDatum for List {
+impl IntoDatum for IntList {
     fn into_datum(self) -> PgResult<Datum> {
         build_array(types::INT4, self.0).into_datum()
     }
@@ -176,7 +186,7 @@ impl IntoDatum for List {
 
 impl FromDatum<'_> for Set {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
-        Ok(Set(uniq(sorted(List::from_datum(datum)?.0)).0))
+        Ok(Set(uniq(sorted(IntList::from_datum(datum)?.0)).0))
     }
 }
 
@@ -186,13 +196,13 @@ impl Set {
     }
 }
 
-impl FromDatum<'_> for Query {
+impl FromDatum<'_> for QueryInt {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         parse_query(stored_text(datum.as_extension()?.0)?)
     }
 }
 
-fn parse_query(text: &str) -> PgResult<Query> {
+fn parse_query(text: &str) -> PgResult<QueryInt> {
     BooleanQuery::parse(text, |rest| {
         let (number, rest) =
             rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '-').unwrap_or(rest.len()));
@@ -207,19 +217,19 @@ fn sorted(mut numbers: Vec<i32>) -> Vec<i32> {
     numbers
 }
 
-fn uniq(mut numbers: Vec<i32>) -> List {
+fn uniq(mut numbers: Vec<i32>) -> IntList {
     numbers.dedup();
-    List(numbers)
+    IntList(numbers)
 }
 
-fn retain_matching(mut numbers: Vec<i32>, keep: impl Fn(&i32) -> bool) -> List {
+fn retain_matching(mut numbers: Vec<i32>, keep: impl Fn(&i32) -> bool) -> IntList {
     numbers.retain(keep);
-    List(numbers)
+    IntList(numbers)
 }
 
 /// Builds an array of the `new` elements with the same lower bounds as `old`. If the number of elements has changed,
 /// they are all placed along the first dimension.
-fn array_with_same_bounds(old: &Datum, new: List) -> PgResult<ArrayValue> {
+fn array_with_same_bounds(old: &Datum, new: IntList) -> PgResult<ArrayValue> {
     let old = old.as_array()?;
     let mut dims = old.dims.clone();
     if new.0.len() != old.elems.len() {
@@ -230,22 +240,22 @@ fn array_with_same_bounds(old: &Datum, new: List) -> PgResult<ArrayValue> {
 }
 
 fn sort(value: &Datum, direction: &str) -> PgResult<ArrayValue> {
-    let mut numbers = sorted(List::from_datum(value)?.0);
+    let mut numbers = sorted(IntList::from_datum(value)?.0);
     if direction.eq_ignore_ascii_case("desc") {
         numbers.reverse();
     } else if !direction.eq_ignore_ascii_case("asc") && numbers.len() > 1 {
         return Err(invalid_parameter_error("second parameter must be \"ASC\" or \"DESC\""));
     }
-    array_with_same_bounds(value, List(numbers))
+    array_with_same_bounds(value, IntList(numbers))
 }
 
 /// Implements `subarray`. A negative `start` counts from the end. If `len` is zero or negative, `-len` elements are
 /// omitted from the end.
-fn subarray(numbers: &[i32], start: i64, len: i64) -> List {
+fn subarray(numbers: &[i32], start: i64, len: i64) -> IntList {
     let count = numbers.len() as i64;
     let start = if start < 0 { count + start } else { (start - 1).max(0) };
     let end = if len > 0 { start + len } else { count + len };
-    List(numbers.get(start.max(0) as usize..end.clamp(0, count) as usize).unwrap_or_default().to_vec())
+    IntList(numbers.get(start.max(0) as usize..end.clamp(0, count) as usize).unwrap_or_default().to_vec())
 }
 
 fn index_term(number: &i32) -> Term {
@@ -264,7 +274,7 @@ fn value_terms(value: &Datum) -> PgResult<Vec<Term>> {
 
 fn query_condition(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
     Ok(match strategy {
-        MATCHES_STRATEGY => Query::from_datum(value)?.index_condition(|number| Some(index_term(number))),
+        MATCHES_STRATEGY => QueryInt::from_datum(value)?.index_condition(|number| Some(index_term(number))),
         OVERLAPS_STRATEGY => TermCondition::any(value_terms(value)?),
         _ => TermCondition::all(value_terms(value)?),
     })

@@ -137,7 +137,7 @@ impl Extension {
     }
 
     /// Returns the SQL script to run after [`Extension::install`]. It is empty for most extensions.
-    pub fn script(&self) -> String {
+    pub fn post_install_script(&self) -> String {
         self.definition(PostgresVersion::current()).scripts.concat()
     }
 

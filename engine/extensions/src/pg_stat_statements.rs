@@ -120,21 +120,21 @@ pub struct StatementExecution {
 /// The `pg_stat_statements` counters of one server.
 pub struct StatementStatistics {
     max_entries: usize,
-    state: Mutex<State>,
+    state: Mutex<StatisticsState>,
 }
 
 /// The key of an entry: user, database, query ID, and whether the statement is top-level (sent by a client).
-type Key = (Oid, Oid, i64, bool);
+type EntryKey = (Oid, Oid, i64, bool);
 
 #[derive(Clone, Default)]
-struct State {
-    entries: FxHashMap<Key, Entry>,
+struct StatisticsState {
+    entries: FxHashMap<EntryKey, StatementEntry>,
     evictions: i64,
     last_reset_at_us: i64,
 }
 
 #[derive(Clone, Default)]
-struct Entry {
+struct StatementEntry {
     query: Arc<str>,
     planning_stats: TimingStats,
     execution_stats: TimingStats,
@@ -163,7 +163,10 @@ impl StatementStatistics {
     pub fn new(max_entries: usize) -> Self {
         StatementStatistics {
             max_entries,
-            state: Mutex::new(State { last_reset_at_us: timestamp::now_us(), ..State::default() }),
+            state: Mutex::new(StatisticsState {
+                last_reset_at_us: timestamp::now_us(),
+                ..StatisticsState::default()
+            }),
         }
     }
 
@@ -180,11 +183,11 @@ impl StatementStatistics {
         }
         let new = || {
             let (query, stats_since_us) = (print.normalized_text(), timestamp::now_us());
-            Entry {
+            StatementEntry {
                 query: query[..query.floor_char_boundary(MAX_QUERY_BYTES)].into(),
                 stats_since_us,
                 min_max_since_us: stats_since_us,
-                ..Entry::default()
+                ..StatementEntry::default()
             }
         };
         state.entries.entry(key).or_insert_with(new).record_execution(run);
@@ -227,7 +230,7 @@ impl StatementStatistics {
     /// statements.
     pub fn view_rows(&self, desc: &TupleDesc, with_text: bool, may_read: impl Fn(Oid) -> bool) -> Vec<Datum> {
         let entries = self.state.lock().entries.clone();
-        let row = |((user, database, id, is_top_level), entry): (Key, Entry)| {
+        let row = |((user, database, id, is_top_level), entry): (EntryKey, StatementEntry)| {
             let fields = desc.attrs.iter().map(|column| match &*column.name {
                 "userid" => Datum::Oid(user),
                 "dbid" => Datum::Oid(database),
@@ -243,7 +246,7 @@ impl StatementStatistics {
     }
 }
 
-impl State {
+impl StatisticsState {
     /// Evicts the least used 5% of the entries.
     fn evict_least_used(&mut self) {
         let mut by_usage: Vec<_> =
@@ -257,7 +260,7 @@ impl State {
     }
 }
 
-impl Entry {
+impl StatementEntry {
     fn record_execution(&mut self, run: StatementExecution) {
         self.usage_score += 1;
         self.rows += run.rows;

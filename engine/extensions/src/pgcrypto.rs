@@ -60,12 +60,12 @@ fn hash_by_name(name: &str) -> PgResult<HashFn> {
     const UNSUPPORTED_HASH_PREFIXES: [&str; 6] = ["sha3-", "sha512-", "shake", "blake2", "ripemd", "sm3"];
     let name = name.to_ascii_lowercase();
     Ok(match &*name.replace("sha-", "sha") {
-        "md5" => hash::<md5::Md5>,
-        "sha1" => hash::<sha1::Sha1>,
-        "sha224" => hash::<sha2::Sha224>,
-        "sha256" => hash::<sha2::Sha256>,
-        "sha384" => hash::<sha2::Sha384>,
-        "sha512" => hash::<sha2::Sha512>,
+        "md5" => digest_or_hmac::<md5::Md5>,
+        "sha1" => digest_or_hmac::<sha1::Sha1>,
+        "sha224" => digest_or_hmac::<sha2::Sha224>,
+        "sha256" => digest_or_hmac::<sha2::Sha256>,
+        "sha384" => digest_or_hmac::<sha2::Sha384>,
+        "sha512" => digest_or_hmac::<sha2::Sha512>,
         _ if UNSUPPORTED_HASH_PREFIXES.iter().any(|family| name.starts_with(family)) => {
             return Err(PgError::unsupported(format!("hash algorithm {name}")));
         }
@@ -73,7 +73,7 @@ fn hash_by_name(name: &str) -> PgResult<HashFn> {
     })
 }
 
-fn hash<D: Digest + BlockSizeUser>(data: &[u8], key: Option<&[u8]>) -> Vec<u8> {
+fn digest_or_hmac<D: Digest + BlockSizeUser>(data: &[u8], key: Option<&[u8]>) -> Vec<u8> {
     let Some(key) = key else { return D::digest(data).to_vec() };
     let mac = SimpleHmac::<D>::new_from_slice(key).expect("HMAC takes keys of any length");
     mac.chain_update(data).finalize().into_bytes().to_vec()

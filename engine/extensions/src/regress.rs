@@ -14,7 +14,7 @@ pub(crate) fn implementation_for_symbol(symbol: &str) -> Option<ExtensionSymbol>
     Some(match symbol {
         "widget_in" => ExtensionSymbol::Input(input, &WIDGET_TYPE),
         "int44in" => ExtensionSymbol::Input(input, &CITY_BUDGET_TYPE),
-        "test_enc_setup" => ExtensionSymbol::Scalar(|_, _| check_encodings()),
+        "test_enc_setup" => ExtensionSymbol::Scalar(|_, _| check_invalid_chars_rejected()),
         "test_enc_conversion" => {
             ExtensionSymbol::Scalar(scalar!(|bytes: &[u8], from: &str, to: &str, stops: bool| {
                 convert_prefix(bytes, from, to, stops)
@@ -63,7 +63,7 @@ static CITY_BUDGET_TYPE: ExtensionType = ExtensionType {
 
 /// Checks that every multibyte encoding rejects the bytes that clients substitute for an invalid character when they
 /// escape a string.
-fn check_encodings() -> PgResult<Datum> {
+fn check_invalid_chars_rejected() -> PgResult<Datum> {
     for encoding in (0..).map_while(Encoding::from_number).filter(|encoding| encoding.max_char_bytes() > 1) {
         let mut marker: &[u8] = if encoding == Encoding::UTF8 { b"\xC0 " } else { b"\x8D " };
         if Converter::new(encoding, encoding)

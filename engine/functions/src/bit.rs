@@ -428,33 +428,33 @@ mod tests {
         (0..value.len()).map(|at| if value.get(at) { '1' } else { '0' }).collect()
     }
 
-    fn bits(text: &str) -> BitString {
+    fn parse_bits(text: &str) -> BitString {
         parse(text).unwrap()
     }
 
     #[test]
     fn operators() {
         for (found, expected) in [
-            (bits("x0fA"), "000011111010"),
-            (concat(&bits("101"), &bits("0110")).unwrap(), "1010110"),
-            (substring(&bits("0101011"), 3, 4).unwrap(), "0101"),
-            (substring(&bits("0101011"), -2, 5).unwrap(), "01"),
-            (overlay(&bits("0101011100"), &bits("001"), 4, 5).unwrap(), "01000100"),
-            (not(&bits("10110")), "01001"),
-            (shift_left(&bits("1000110001"), 3).unwrap(), "0110001000"),
-            (shift_right(&bits("1000110001"), 3).unwrap(), "0001000110"),
-            (shift_left(&bits("1000110001"), -3).unwrap(), "0001000110"),
+            (parse_bits("x0fA"), "000011111010"),
+            (concat(&parse_bits("101"), &parse_bits("0110")).unwrap(), "1010110"),
+            (substring(&parse_bits("0101011"), 3, 4).unwrap(), "0101"),
+            (substring(&parse_bits("0101011"), -2, 5).unwrap(), "01"),
+            (overlay(&parse_bits("0101011100"), &parse_bits("001"), 4, 5).unwrap(), "01000100"),
+            (not(&parse_bits("10110")), "01001"),
+            (shift_left(&parse_bits("1000110001"), 3).unwrap(), "0110001000"),
+            (shift_right(&parse_bits("1000110001"), 3).unwrap(), "0001000110"),
+            (shift_left(&parse_bits("1000110001"), -3).unwrap(), "0001000110"),
             (from_integer(-1, 10).unwrap(), "1111111111"),
             (from_integer(44, 3).unwrap(), "100"),
             (from_integer(44, 70).unwrap(), &format!("{:070b}", 44)),
-            (set_bit(&bits("0101"), 0, 1).unwrap(), "1101"),
+            (set_bit(&parse_bits("0101"), 0, 1).unwrap(), "1101"),
         ] {
             assert_eq!(text(&found), expected);
         }
-        assert_eq!(position(&bits("0101011"), &bits("11")).unwrap(), 6);
-        assert_eq!(position(&bits("0101011"), &bits("")).unwrap(), 1);
-        assert_eq!(to_int4(&bits("11111111111111111111111111111111")).unwrap(), -1);
-        assert!(to_int4(&bits("111111111111111111111111111111111")).is_err());
+        assert_eq!(position(&parse_bits("0101011"), &parse_bits("11")).unwrap(), 6);
+        assert_eq!(position(&parse_bits("0101011"), &parse_bits("")).unwrap(), 1);
+        assert_eq!(to_int4(&parse_bits("11111111111111111111111111111111")).unwrap(), -1);
+        assert!(to_int4(&parse_bits("111111111111111111111111111111111")).is_err());
         assert!(parse("b012").is_err());
     }
 }

@@ -3,12 +3,14 @@
 use crate::Datum;
 use crate::args::{CharArg, builtins};
 use crate::io::binary::BinaryReader;
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use redoubt_error::{PgError, PgResult, code};
 
 /// I/O functions of `bool`.
 pub(crate) static BOOL_IO: TypeIo = TypeIo {
-    input: |text, _, _| parse_bool(text).map(Datum::Bool).ok_or_else(|| invalid_syntax("boolean", text)),
+    input: |text, _, _| {
+        parse_bool(text).map(Datum::Bool).ok_or_else(|| invalid_syntax_error("boolean", text))
+    },
     output: |datum, _, out| {
         out.push(if datum.as_bool()? { b't' } else { b'f' });
         Ok(())

@@ -58,7 +58,7 @@ pub fn key_to_bound(key: &[u8]) -> u128 {
 }
 
 #[derive(Clone, Copy)]
-struct Summary<'a> {
+struct ColumnSummary<'a> {
     has_nulls: bool,
     min: u128,
     max: u128,
@@ -67,9 +67,10 @@ struct Summary<'a> {
     class_data: &'a [u8],
 }
 
-const EMPTY_SUMMARY: Summary<'_> = Summary { has_nulls: false, min: u128::MAX, max: 0, class_data: &[] };
+const EMPTY_SUMMARY: ColumnSummary<'_> =
+    ColumnSummary { has_nulls: false, min: u128::MAX, max: 0, class_data: &[] };
 
-impl Summary<'_> {
+impl ColumnSummary<'_> {
     fn write(self, class: BrinClass, out: &mut Vec<u8>) {
         out.push(u8::from(self.has_nulls));
         out.extend([self.min, self.max].map(u128::to_be_bytes).as_flattened());
@@ -109,9 +110,11 @@ impl BrinLayout {
 
     /// Appends a column's BRIN summary of a single value. The value is given as its index key, or as its GiST key if
     /// the column has an inclusion operator class.
-    pub fn summarize(&self, column: usize, key: Option<&[u8]>, out: &mut Vec<u8>) {
+    pub fn summarize_value(&self, column: usize, key: Option<&[u8]>, out: &mut Vec<u8>) {
         let class = self.classes[column];
-        let Some(key) = key else { return Summary { has_nulls: true, ..EMPTY_SUMMARY }.write(class, out) };
+        let Some(key) = key else {
+            return ColumnSummary { has_nulls: true, ..EMPTY_SUMMARY }.write(class, out);
+        };
         let (at, detail) = match class {
             BrinClass::MinMax => (key_to_bound(key), Vec::new()),
             BrinClass::Intervals(_) => (key_to_bound(key), key_to_bound(key).to_be_bytes().repeat(2)),
@@ -124,7 +127,7 @@ impl BrinLayout {
         };
         // If a Bloom filter is dropped, only the bounds remain to decide a match, so they must cover all values.
         let max = if matches!(class, BrinClass::Bloom(..)) { u128::MAX } else { at };
-        Summary { has_nulls: false, min: at, max, class_data: self.class_data_or_empty(&detail) }
+        ColumnSummary { has_nulls: false, min: at, max, class_data: self.class_data_or_empty(&detail) }
             .write(class, out);
     }
 
@@ -160,7 +163,7 @@ impl BrinLayout {
                 BrinClass::Inclusion(class) => class.union_with(&mut detail, b.class_data),
                 _ => detail.clear(),
             }
-            Summary {
+            ColumnSummary {
                 has_nulls: a.has_nulls || b.has_nulls,
                 min,
                 max,
@@ -188,7 +191,7 @@ impl BrinLayout {
         if detail.len() <= self.max_class_data_bytes() { detail } else { &[] }
     }
 
-    fn decode_summaries<'a>(&self, mut bytes: &'a [u8]) -> PgResult<Vec<Summary<'a>>> {
+    fn decode_summaries<'a>(&self, mut bytes: &'a [u8]) -> PgResult<Vec<ColumnSummary<'a>>> {
         let columns = self.classes.iter().map(|class| {
             let head = bytes.split_off(..HEADER_BYTES)?;
             let len = match class {
@@ -196,7 +199,7 @@ impl BrinLayout {
                 _ => u16::from_be_bytes(*bytes.split_off(..2)?.first_chunk()?),
             };
             let class_data = bytes.split_off(..usize::from(len))?;
-            Some(Summary {
+            Some(ColumnSummary {
                 has_nulls: head[0] != 0,
                 min: key_to_bound(&head[1..]),
                 max: key_to_bound(&head[1 + BOUND_BYTES..]),

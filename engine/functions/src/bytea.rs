@@ -190,14 +190,14 @@ fn bit_count(bytes: &[u8]) -> i64 {
     bytes.iter().map(|byte| i64::from(byte.count_ones())).sum()
 }
 
-fn hex_digest(bytes: &[u8]) -> String {
+fn md5_hex(bytes: &[u8]) -> String {
     let mut out = Vec::with_capacity(32);
     hex_encode(&Md5::digest(bytes), &mut out);
     String::from_utf8_lossy(&out).into_owned()
 }
 
 fn md5_text(text: &str) -> String {
-    hex_digest(text.as_bytes())
+    md5_hex(text.as_bytes())
 }
 
 fn sha224(bytes: &[u8]) -> Vec<u8> {
@@ -325,7 +325,7 @@ builtins! {
     "binary_encode" = encode: 2;
     "binary_decode" = decode: 2;
     "md5_text" = md5_text: (in_place, 0);
-    "md5_bytea" = hex_digest: (in_place, 0);
+    "md5_bytea" = md5_hex: (in_place, 0);
     "sha224_bytea" = sha224: (in_place, 0);
     "sha256_bytea" = sha256: (in_place, 0);
     "sha384_bytea" = sha384: (in_place, 0);

@@ -12,7 +12,7 @@ mod nested_domains;
 pub(crate) mod ops;
 pub(crate) mod search;
 
-pub use collator::{Collator, Version};
+pub use collator::{Collator, CollatorVersion};
 pub use locale::{builtin_locale, language_tag};
 pub use nested_domains::{nests_bpchar_or_oidvector_domain, normalize_nested_domains};
 pub use ops::{greatest, least, to_collated_form};
@@ -27,7 +27,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 /// The version of Unicode that ICU's sort keys cover.
-pub(crate) const UNICODE_VERSION: &str = "18.0";
+pub(crate) const ICU_UNICODE_VERSION: &str = "18.0";
 /// The collation version of the provider `builtin`, which sorts by code point.
 const BUILTIN_PROVIDER_VERSION: &str = "1";
 /// `pg_collation.oid` of the database's collation.

@@ -25,7 +25,7 @@ pub fn cross_type_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<
         (FLOAT8, Datum::Float4(narrow)) => return Some(vec![Datum::Float8(f64::from(*narrow))]),
         (TIMESTAMP | TIMESTAMPTZ, Datum::Date(days)) => vec![date_as_timestamp(*days)],
         (DATE | TIMESTAMPTZ, Datum::Timestamp(us)) => vec![*us],
-        (DATE | TIMESTAMP, Datum::TimestampTz(us)) => local_times(*us, &env.settings().timezone),
+        (DATE | TIMESTAMP, Datum::TimestampTz(us)) => candidate_local_times(*us, &env.settings().timezone),
         _ => return None,
     };
     let converted = locals_us.into_iter().map(|us| match (type_oid, us) {
@@ -44,7 +44,7 @@ pub fn cross_type_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<
 
 /// Returns the local time of a `timestamptz` under each UTC offset that the zone uses around that time. Several are
 /// needed because local time does not increase monotonically around a clock change.
-fn local_times(moment_us: i64, zone: &Zone) -> Vec<i64> {
+fn candidate_local_times(moment_us: i64, zone: &Zone) -> Vec<i64> {
     const SECONDS_PER_DAY: i64 = 86_400;
     if is_infinite(moment_us) {
         return vec![moment_us];

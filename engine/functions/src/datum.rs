@@ -264,9 +264,11 @@ impl Datum {
             Datum::Text(value) => ARC_OVERHEAD_BYTES + value.len(),
             Datum::Bytea(value) | Datum::Extension { bytes: value, .. } => ARC_OVERHEAD_BYTES + value.len(),
             Datum::Bit(value) => ARC_OVERHEAD_BYTES + size_of::<BitString>() + value.bytes.len(),
-            Datum::Array(value) => ARC_OVERHEAD_BYTES + size_of::<ArrayValue>() + nested_bytes(&value.elems),
+            Datum::Array(value) => {
+                ARC_OVERHEAD_BYTES + size_of::<ArrayValue>() + total_size_bytes(&value.elems)
+            }
             Datum::Record(value) => {
-                ARC_OVERHEAD_BYTES + size_of::<RecordValue>() + nested_bytes(&value.fields)
+                ARC_OVERHEAD_BYTES + size_of::<RecordValue>() + total_size_bytes(&value.fields)
             }
             Datum::Range(value) | Datum::Multirange(value) => {
                 ARC_OVERHEAD_BYTES + size_of::<RangeValue>() + value.payload_bytes()
@@ -360,7 +362,7 @@ fn tsvector_bytes(value: &TsVector) -> usize {
     size_of::<TsVector>() + bytes.sum::<usize>()
 }
 
-fn nested_bytes(values: &[Datum]) -> usize {
+fn total_size_bytes(values: &[Datum]) -> usize {
     values.iter().map(|value| size_of::<Datum>() + value.payload_bytes()).sum()
 }
 

@@ -9,7 +9,7 @@ pub(crate) mod shortest;
 
 use crate::Datum;
 use crate::float::shortest::{Decimal, shortest_f32, shortest_f64};
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use crate::text::is_c_space;
 use redoubt_error::{PgError, PgResult, code};
 
@@ -48,7 +48,7 @@ pub(crate) static FLOAT8_IO: TypeIo = TypeIo {
 };
 
 /// A scanned floating-point literal, without its sign.
-enum Literal<'a> {
+enum FloatLiteral<'a> {
     /// Decimal digits that can be passed unchanged to Rust's parser.
     Decimal(&'a str),
     /// Hexadecimal: mantissa bits and power of two.
@@ -61,7 +61,7 @@ enum Literal<'a> {
 }
 
 /// Scans a leading number as C's `strtod` does. Returns the literal, whether it is negative, and its length in bytes.
-fn scan_number(text: &str) -> Option<(Literal<'_>, bool, usize)> {
+fn scan_number(text: &str) -> Option<(FloatLiteral<'_>, bool, usize)> {
     let bytes = text.as_bytes();
     let (negative, start) = match bytes.first()? {
         b'-' => (true, 1),
@@ -78,7 +78,7 @@ fn scan_number(text: &str) -> Option<(Literal<'_>, bool, usize)> {
             if is_nan {
                 end += nan_payload_len(&body.as_bytes()[word.len()..]);
             }
-            return Some((if is_nan { Literal::NaN } else { Literal::Infinity }, negative, end));
+            return Some((if is_nan { FloatLiteral::NaN } else { FloatLiteral::Infinity }, negative, end));
         }
     }
     if has_prefix("0x")
@@ -87,7 +87,7 @@ fn scan_number(text: &str) -> Option<(Literal<'_>, bool, usize)> {
         return Some((literal, negative, start + 2 + len));
     }
     let len = scan_decimal(body.as_bytes())?;
-    Some((Literal::Decimal(&body[..len]), negative, start + len))
+    Some((FloatLiteral::Decimal(&body[..len]), negative, start + len))
 }
 
 /// Returns the length of the optional payload in `nan(chars)`, which is ignored.
@@ -128,7 +128,7 @@ fn exponent_len(bytes: &[u8], letter: u8) -> usize {
 
 /// Scans the part of a hexadecimal float after `0x`: digits and an optional binary exponent. Only the first 120 bits
 /// are kept. The rest are reduced to one bit that says whether any was set, which is all that rounding needs.
-fn scan_hex(bytes: &[u8]) -> Option<(Literal<'static>, usize)> {
+fn scan_hex(bytes: &[u8]) -> Option<(FloatLiteral<'static>, usize)> {
     let (mut mantissa, mut exponent, mut at) = (0u128, 0i64, 0usize);
     let (mut seen_point, mut seen_digit) = (false, false);
     while let Some(&byte) = bytes.get(at) {
@@ -157,12 +157,12 @@ fn scan_hex(bytes: &[u8]) -> Option<(Literal<'static>, usize)> {
         let shift = digits.parse::<i64>().unwrap_or(if digits.starts_with('-') { -1 << 40 } else { 1 << 40 });
         exponent = exponent.saturating_add(shift);
     }
-    Some((Literal::Hex { mantissa, exponent }, at + suffix))
+    Some((FloatLiteral::Hex { mantissa, exponent }, at + suffix))
 }
 
 /// Rounds `mantissa * 2^exponent` to `bits` of precision, half to even. The target type's smallest representable power
 /// of two is `2^min_exponent`. The result is exact as a double.
-fn hex_value(mantissa: u128, exponent: i64, bits: u32, min_exponent: i64) -> f64 {
+fn round_hex_float(mantissa: u128, exponent: i64, bits: u32, min_exponent: i64) -> f64 {
     if mantissa == 0 {
         return 0.0;
     }
@@ -201,22 +201,22 @@ fn parse_float<F: Copy + PartialEq + Into<f64>>(
 ) -> PgResult<F> {
     let number = text.trim_start_matches(is_c_space);
     let Some((literal, negative, len)) = scan_number(number) else {
-        return Err(invalid_syntax(type_name, text));
+        return Err(invalid_syntax_error(type_name, text));
     };
     // The error quotes only the number for float8, but everything that follows for float4.
     let quoted = |len: usize| if type_name == "real" { number } else { &number[..len] };
     let magnitude = match literal {
-        Literal::Infinity => from_f64(f64::INFINITY),
-        Literal::NaN => from_f64(f64::NAN),
-        Literal::Hex { mantissa, exponent } => {
-            let value = from_f64(hex_value(mantissa, exponent, hex_shape.0, hex_shape.1));
+        FloatLiteral::Infinity => from_f64(f64::INFINITY),
+        FloatLiteral::NaN => from_f64(f64::NAN),
+        FloatLiteral::Hex { mantissa, exponent } => {
+            let value = from_f64(round_hex_float(mantissa, exponent, hex_shape.0, hex_shape.1));
             if value.into().is_infinite() || (value.into() == 0.0 && mantissa != 0) {
                 return Err(out_of_range_error(quoted(len), type_name));
             }
             value
         }
-        Literal::Decimal(digits) => {
-            let value = decimal(digits).ok_or_else(|| invalid_syntax(type_name, text))?;
+        FloatLiteral::Decimal(digits) => {
+            let value = decimal(digits).ok_or_else(|| invalid_syntax_error(type_name, text))?;
             let mantissa = || digits.split(['e', 'E']).next().unwrap_or("");
             let is_zero = || !mantissa().bytes().any(|byte| (b'1'..=b'9').contains(&byte));
             if value.into().is_infinite() || (value.into() == 0.0 && !is_zero()) {
@@ -226,7 +226,7 @@ fn parse_float<F: Copy + PartialEq + Into<f64>>(
         }
     };
     if !number[len..].chars().all(is_c_space) {
-        return Err(invalid_syntax(type_name, text));
+        return Err(invalid_syntax_error(type_name, text));
     }
     Ok(if negative { from_f64(-magnitude.into()) } else { magnitude })
 }

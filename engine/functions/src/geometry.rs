@@ -8,7 +8,7 @@ pub(crate) mod shapes;
 
 use crate::float::{parse_float8_prefix, write_float8};
 use crate::io::binary::BinaryReader;
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use crate::text::is_c_space;
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, code};
@@ -107,7 +107,7 @@ impl<'a> GeometryParser<'a> {
     }
 
     fn syntax_error(&self) -> PgError {
-        invalid_syntax(self.type_name, self.full_text)
+        invalid_syntax_error(self.type_name, self.full_text)
     }
 
     fn skip_spaces(&mut self) {

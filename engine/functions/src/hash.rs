@@ -332,8 +332,8 @@ fn hash64(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datu
     hash_with_seed(type_oid, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::hash }, ctx, args)
 }
 
-fn hash_extended_format_4(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    hash_with_seed(0, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::hash_format_4 }, ctx, args)
+fn legacy_hash_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    hash_with_seed(0, HashContext { env: ctx.env, jsonb_hash_fn: Jsonb::legacy_hash }, ctx, args)
 }
 
 fn hash_with_seed(
@@ -385,7 +385,7 @@ builtins! {
     "hash_aclitem_extended" = hash_aclitem_extended;
     "hash_array" = hash;
     "hash_array_extended" = hash_extended;
-    "hash_extended_format_4" = hash_extended_format_4;
+    "hash_extended_format_4" = legacy_hash_extended;
     "hash_numeric" = hash;
     "hash_numeric_extended" = hash_extended;
     "hash_multirange" = hash;

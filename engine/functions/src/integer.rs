@@ -9,7 +9,7 @@ pub(crate) mod ops;
 pub(crate) use digits::{write_int, write_uint};
 
 use crate::io::binary::BinaryReader;
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use crate::text::is_c_space;
 use crate::{Datum, Oid};
 use redoubt_error::{PgError, PgResult, code};
@@ -182,7 +182,7 @@ fn trailing_garbage_error(digits: &[u8], text: &str, type_name: &str) -> PgError
             return value_out_of_range(text, type_name);
         }
     }
-    invalid_syntax(type_name, text)
+    invalid_syntax_error(type_name, text)
 }
 
 /// Parses an `oid` like C's `strtoul`, so negative numbers wrap around.
@@ -201,7 +201,7 @@ pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
     };
     let run = digits.iter().take_while(|byte| byte.is_ascii_digit()).count();
     if run == 0 {
-        return Err(invalid_syntax("oid", text));
+        return Err(invalid_syntax_error("oid", text));
     }
     let out_of_range = || value_out_of_range(text, "oid");
     let magnitude = std::str::from_utf8(&digits[..run])
@@ -209,7 +209,7 @@ pub(crate) fn parse_oid(text: &str) -> PgResult<Oid> {
         .and_then(|digits| digits.parse::<u64>().ok())
         .ok_or_else(out_of_range)?;
     if run != digits.len() {
-        return Err(invalid_syntax("oid", text));
+        return Err(invalid_syntax_error("oid", text));
     }
     narrow_to_u32(if negative { magnitude.wrapping_neg() } else { magnitude }).ok_or_else(out_of_range)
 }
@@ -252,7 +252,7 @@ fn parse_unsigned(text: &str, type_name: &str) -> PgResult<u64> {
     if Behavior::StrictUnsignedInput.is_on()
         && (digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)))
     {
-        return Err(invalid_syntax(type_name, text));
+        return Err(invalid_syntax_error(type_name, text));
     }
     Ok(if negative { value.wrapping_neg() } else { value })
 }

@@ -151,7 +151,7 @@ pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> P
         None => generic_send(datum, type_oid, env, out)?,
     }
     if (is_sent_as_text(type_oid) || matches!(datum, Datum::Enum(_))) && !out[start..].is_ascii() {
-        env.settings().client_encoding.encode_tail(out, start)?;
+        env.settings().client_encoding.encode_tail_in_place(out, start)?;
     }
     Ok(())
 }
@@ -431,7 +431,7 @@ fn no_binary_io_error(type_oid: Oid, direction: &str, env: &dyn Env) -> PgResult
 }
 
 /// The `22P02` error in the wording that most input functions use.
-pub(crate) fn invalid_syntax(type_name: &str, text: &str) -> PgError {
+pub(crate) fn invalid_syntax_error(type_name: &str, text: &str) -> PgError {
     PgError::new(
         code::INVALID_TEXT_REPRESENTATION,
         format!("invalid input syntax for type {type_name}: \"{text}\""),
@@ -448,5 +448,5 @@ pub fn is_soft_error(error: &PgError) -> bool {
         ErrorClass::SyntaxOrAccessRule => error.code() != code::INSUFFICIENT_PRIVILEGE,
         _ => error.code() == code::PROGRAM_LIMIT_EXCEEDED,
     };
-    is_about_value && !error.fields().is_hard
+    is_about_value && !error.fields().is_hard_error
 }

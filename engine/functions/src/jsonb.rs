@@ -71,7 +71,7 @@ impl Jsonb {
             NodeKind::Object(members) => {
                 let mut converted = Vec::with_capacity(members.len());
                 for (key, value) in members {
-                    check_string(&key)?;
+                    check_string_length(&key)?;
                     converted.push((key.into_boxed_str(), Self::from_node(value, text)?));
                 }
                 Self::object(converted)?
@@ -85,7 +85,7 @@ impl Jsonb {
     /// `54000` when it is too long.
     pub(crate) fn string(value: impl Into<Box<str>>) -> PgResult<Self> {
         let value = value.into();
-        check_string(&value)?;
+        check_string_length(&value)?;
         Ok(Jsonb::String(value))
     }
 
@@ -305,7 +305,7 @@ impl Jsonb {
 
     /// Computes the older `jsonb` hash that Redoubt used up to storage format 4. Tables that were hash-partitioned
     /// under those formats still use it.
-    pub(crate) fn hash_format_4(&self, width: HashWidth) -> u64 {
+    pub(crate) fn legacy_hash(&self, width: HashWidth) -> u64 {
         self.hash_with_initial_state(width.seed(), width)
     }
 
@@ -349,7 +349,7 @@ impl Jsonb {
     }
 }
 
-fn check_string(value: &str) -> PgResult<()> {
+fn check_string_length(value: &str) -> PgResult<()> {
     if value.len() <= MAX_ELEMENT_BYTES {
         return Ok(());
     }

@@ -8,7 +8,7 @@ mod layout;
 mod prefix;
 
 pub use layout::KeyLayout;
-pub use prefix::{PrefixBuilder, SortKeyPrefix, leading_word};
+pub use prefix::{PrefixBuilder, SortKeyPrefix, leading_u64};
 
 use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};

@@ -62,7 +62,7 @@ mod uuid_time;
 pub mod xml;
 
 pub use aggregate::{AggState, CombineFn, FinalFn, InternalState, TransFn};
-pub use array::fixed::{assign_fixed_element, fixed_element};
+pub use array::fixed::{assign_fixed_element, fixed_length_array_element};
 pub use array::ops::{assign_element, assign_slice, slice};
 pub use boolean::parse_bool;
 pub use composite::{ArrayValue, Dimension, MAX_ARRAY_SIZE, MAX_DIMENSIONS, RecordValue, element_count};

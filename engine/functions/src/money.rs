@@ -6,7 +6,7 @@ use crate::float;
 use crate::integer::ops::{division_by_zero, out_of_range_error};
 use crate::integer::value_out_of_range;
 use crate::io::binary::BinaryReader;
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use crate::locale::{Locale, MoneyFormat, MoneyLayout};
 use crate::numeric::Numeric;
 use crate::text::is_c_space;
@@ -67,7 +67,7 @@ fn format_amount(value: i64, locale: Locale) -> String {
     .concat()
 }
 
-fn strip_symbol<'t>(text: &'t str, symbol: &str) -> &'t str {
+fn strip_currency_symbol<'t>(text: &'t str, symbol: &str) -> &'t str {
     let rest = text.trim_start_matches(is_c_space);
     rest.strip_prefix(symbol).unwrap_or(rest).trim_start_matches(is_c_space)
 }
@@ -77,9 +77,9 @@ fn parse(text: &str, locale: Locale) -> PgResult<i64> {
     let (MoneyFormat { decimal_point, group_separator, currency_symbol, .. }, scale) =
         (locale.money_format(), locale.money_scale());
     let overflow = || value_out_of_range(text, "money");
-    let mut rest = strip_symbol(text, currency_symbol);
+    let mut rest = strip_currency_symbol(text, currency_symbol);
     let mut negative = rest.starts_with(['-', '(']);
-    rest = strip_symbol(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest), currency_symbol);
+    rest = strip_currency_symbol(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest), currency_symbol);
     // Accumulate as a negative number, because the negative range is larger by one.
     let mut value = 0_i64;
     let mut decimals: Option<u32> = None;
@@ -110,7 +110,7 @@ fn parse(text: &str, locale: Locale) -> PgResult<i64> {
         let after_sign = rest.strip_prefix(|next: char| is_c_space(next) || matches!(next, '-' | '+' | ')'));
         rest = after_sign
             .or_else(|| rest.strip_prefix(currency_symbol))
-            .ok_or_else(|| invalid_syntax("money", text))?;
+            .ok_or_else(|| invalid_syntax_error("money", text))?;
     }
     if negative { Ok(value) } else { value.checked_neg().ok_or_else(overflow) }
 }
@@ -161,7 +161,7 @@ fn times<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
     a.checked_mul(b.into()).ok_or_else(|| out_of_range_error("money"))
 }
 
-fn times_reversed<T: Into<i64>>(a: T, b: i64) -> PgResult<i64> {
+fn integer_times_money<T: Into<i64>>(a: T, b: i64) -> PgResult<i64> {
     times(b, a)
 }
 
@@ -173,7 +173,7 @@ fn divide_by_integer<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
     }
 }
 
-fn ratio(a: i64, b: i64) -> PgResult<f64> {
+fn divide_money_by_money(a: i64, b: i64) -> PgResult<f64> {
     if b == 0 { Err(division_by_zero()) } else { Ok(a as f64 / b as f64) }
 }
 
@@ -286,15 +286,15 @@ builtins! {
     "flt4_mul_cash" = float4_times: 2;
     "cash_div_flt4" = divided_by_float4: 2;
     "cash_mul_int8" = times::<i64>: 2;
-    "int8_mul_cash" = times_reversed::<i64>: 2;
+    "int8_mul_cash" = integer_times_money::<i64>: 2;
     "cash_div_int8" = divide_by_integer::<i64>: 2;
     "cash_mul_int4" = times::<i32>: 2;
-    "int4_mul_cash" = times_reversed::<i32>: 2;
+    "int4_mul_cash" = integer_times_money::<i32>: 2;
     "cash_div_int4" = divide_by_integer::<i32>: 2;
     "cash_mul_int2" = times::<i16>: 2;
-    "int2_mul_cash" = times_reversed::<i16>: 2;
+    "int2_mul_cash" = integer_times_money::<i16>: 2;
     "cash_div_int2" = divide_by_integer::<i16>: 2;
-    "cash_div_cash" = ratio: 2;
+    "cash_div_cash" = divide_money_by_money: 2;
     "cash_words" = amount_in_words: 1;
     "cash_numeric" = to_numeric: (ctx, 1);
     "numeric_cash" = from_numeric: (ctx, 1);

@@ -247,16 +247,16 @@ impl Numeric {
             if last == BASE {
                 self.digits.pop();
                 self.digits.push(0);
-                self.increment(whole);
+                self.increment_digit_before(whole);
             }
         } else if carries {
-            self.increment(whole);
+            self.increment_digit_before(whole);
         }
         self.strip_zero_digits();
     }
 
     /// Adds one to the base-10000 digit at index `end - 1`, carrying as far as needed.
-    fn increment(&mut self, end: usize) {
+    fn increment_digit_before(&mut self, end: usize) {
         for digit in self.digits[..end].iter_mut().rev() {
             if i32::from(*digit) + 1 < BASE {
                 *digit += 1;

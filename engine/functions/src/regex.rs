@@ -20,7 +20,7 @@ pub(crate) mod syntax_tree;
 use crate::regex::greedy::GreedyMatcher;
 use crate::regex::interruptible::{BYTES_PER_INTERRUPT_CHECK, InterruptibleSearch};
 use crate::regex::parse::{Flags, invalid_regex_error, parse};
-use crate::regex::syntax_tree::{Greediness, Node, NodeId, Tree};
+use crate::regex::syntax_tree::{Greediness, Node, NodeId, SyntaxTree};
 use crate::text::unicode::CtypeRules;
 use redoubt_error::PgResult;
 use regex_automata::hybrid::dfa::{Cache, DFA};
@@ -63,7 +63,7 @@ pub(crate) struct Match {
 
 /// A compiled expression. It belongs to one thread.
 pub(crate) struct Regex {
-    tree: Tree,
+    tree: SyntaxTree,
     /// The approximate memory used by the expression and its pattern, before any search.
     memory_bytes: usize,
     /// The `regex-automata` matcher that finds whether and where a match starts. It cannot be interrupted, and it
@@ -328,7 +328,7 @@ impl Automaton {
 /// Translates a node to the syntax tree of `regex-syntax`. Constructs that an automaton cannot evaluate are
 /// over-approximated: lookaround is always satisfied, and a back reference becomes a copy of its group. `relaxed` is
 /// set inside such a copy, and drops anchors, because they apply only at the group's own position.
-fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
+fn to_hir(tree: &SyntaxTree, id: NodeId, relaxed: bool) -> Hir {
     match &tree.nodes[id] {
         Node::Empty | Node::WordBoundary(_) | Node::Lookaround { .. } => Hir::empty(),
         Node::Class(class) => Hir::class(Class::Unicode(class.clone())),

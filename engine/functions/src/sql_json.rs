@@ -7,7 +7,7 @@ pub(crate) mod construct;
 pub(crate) mod query;
 pub(crate) mod table;
 
-pub use query::fallback_needed;
+pub use query::applicable_fallback;
 
 /// The name of the internal function that implements a FORMAT clause by parsing a value as JSON. Its arguments are the
 /// value and the text of the clause.

@@ -3,14 +3,14 @@
 use crate::args::{FromDatum, IntoDatum, LsnArg, UuidArg, builtins};
 use crate::compare::generic as op;
 use crate::io::binary::BinaryReader;
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use crate::numeric::Numeric;
 use crate::{Datum, TidValue};
 use redoubt_error::{PgError, PgResult, code};
 
 /// I/O functions of `uuid`.
 pub(crate) static UUID_IO: TypeIo = TypeIo {
-    input: |text, _, _| parse_uuid(text).map(Datum::Uuid).ok_or_else(|| invalid_syntax("uuid", text)),
+    input: |text, _, _| parse_uuid(text).map(Datum::Uuid).ok_or_else(|| invalid_syntax_error("uuid", text)),
     output: |datum, _, out| {
         let UuidArg(bytes) = UuidArg::from_datum(datum)?;
         const HEX_PAIR_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
@@ -69,7 +69,7 @@ fn uuid_cmp(a: UuidArg, b: UuidArg) -> i32 {
 
 /// I/O functions of `pg_lsn`, whose text form is two 32-bit hexadecimal numbers separated by a slash.
 pub(crate) static LSN_IO: TypeIo = TypeIo {
-    input: |text, _, _| parse_lsn(text).map(Datum::Lsn).ok_or_else(|| invalid_syntax("pg_lsn", text)),
+    input: |text, _, _| parse_lsn(text).map(Datum::Lsn).ok_or_else(|| invalid_syntax_error("pg_lsn", text)),
     output: |datum, _, out| {
         let LsnArg(lsn) = LsnArg::from_datum(datum)?;
         out.extend_from_slice(format!("{:X}/{:X}", lsn >> 32, lsn & 0xFFFF_FFFF).as_bytes());
@@ -135,7 +135,7 @@ fn lsn_minus_bytes(lsn: LsnArg, bytes: &Numeric) -> PgResult<LsnArg> {
 
 /// I/O functions of `tid`, which consists of a block number and a line pointer number.
 pub(crate) static TID_IO: TypeIo = TypeIo {
-    input: |text, _, _| parse_tid(text).map(Datum::Tid).ok_or_else(|| invalid_syntax("tid", text)),
+    input: |text, _, _| parse_tid(text).map(Datum::Tid).ok_or_else(|| invalid_syntax_error("tid", text)),
     output: |datum, _, out| {
         let TidValue { block, slot } = TidValue::from_datum(datum)?;
         out.extend_from_slice(format!("({block},{slot})").as_bytes());

@@ -240,7 +240,7 @@ impl Zone {
 
     /// Shifts a Unix time that lies outside the zone's transition table into the table's range, by whole 400-year
     /// calendar cycles. Returns the shifted time and the shift in seconds.
-    fn map_into_table(&self, unix_s: i64) -> (i64, i64) {
+    fn shift_into_transition_table(&self, unix_s: i64) -> (i64, i64) {
         let (Some((first, _)), Some((last, _))) = (self.transitions.first(), self.transitions.last()) else {
             return (unix_s, 0);
         };
@@ -269,13 +269,13 @@ impl Zone {
     /// Returns the local time type in effect at a Unix time.
     #[inline]
     pub(crate) fn local_time_type_at(&self, unix_s: i64) -> &LocalTimeType {
-        let (moment, _) = self.map_into_table(unix_s);
+        let (moment, _) = self.shift_into_transition_table(unix_s);
         self.type_after_transitions(self.transition_count_at(moment))
     }
 
     /// Returns the first transition after a Unix time.
     pub(crate) fn next_transition(&self, unix_s: i64) -> Option<Transition<'_>> {
-        let (moment, moved) = self.map_into_table(unix_s);
+        let (moment, moved) = self.shift_into_transition_table(unix_s);
         let position = self.transition_count_at(moment);
         let (at_s, after) = *self.transitions.get(position)?;
         Some(Transition {

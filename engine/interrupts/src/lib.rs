@@ -28,30 +28,30 @@ pub trait Interruptible: Send + Sync {
 const CALLS_PER_FULL_CHECK: u32 = 64;
 
 thread_local! {
-    static STEPS: Cell<u32> = const { Cell::new(0) };
-    static CURRENT: RefCell<Option<Arc<dyn Interruptible>>> = const { RefCell::new(None) };
+    static PERIODIC_CALL_COUNT: Cell<u32> = const { Cell::new(0) };
+    static INTERRUPT_SOURCE: RefCell<Option<Arc<dyn Interruptible>>> = const { RefCell::new(None) };
 }
 
 /// Runs a closure with `source` installed as this thread's interrupt source.
 pub fn with_interrupts<T>(source: Arc<dyn Interruptible>, run: impl FnOnce() -> T) -> T {
-    with_source(Some(source), run)
+    with_interrupt_source(Some(source), run)
 }
 
 /// Runs a closure with interrupts held off, for short attempts whose errors are ignored. An interrupt stays pending
 /// until the next check.
 pub fn hold_interrupts<T>(run: impl FnOnce() -> T) -> T {
-    with_source(None, run)
+    with_interrupt_source(None, run)
 }
 
 #[inline]
-fn with_source<T>(source: Option<Arc<dyn Interruptible>>, run: impl FnOnce() -> T) -> T {
+fn with_interrupt_source<T>(source: Option<Arc<dyn Interruptible>>, run: impl FnOnce() -> T) -> T {
     struct RestoreSourceGuard(Option<Arc<dyn Interruptible>>);
     impl Drop for RestoreSourceGuard {
         fn drop(&mut self) {
-            CURRENT.set(self.0.take());
+            INTERRUPT_SOURCE.set(self.0.take());
         }
     }
-    let _restore = RestoreSourceGuard(CURRENT.replace(source));
+    let _restore = RestoreSourceGuard(INTERRUPT_SOURCE.replace(source));
     run()
 }
 
@@ -61,7 +61,7 @@ fn with_source<T>(source: Option<Arc<dyn Interruptible>>, run: impl FnOnce() -> 
 /// # Errors
 /// Returns the error that must abort the statement.
 pub fn check() -> PgResult<()> {
-    CURRENT.with_borrow(|source| source.as_ref().map_or(Ok(()), |source| source.check()))
+    INTERRUPT_SOURCE.with_borrow(|source| source.as_ref().map_or(Ok(()), |source| source.check()))
 }
 
 /// A cheap interrupt check for long sequences of short steps, such as visiting the nodes of a query tree. It costs a
@@ -75,8 +75,8 @@ pub fn check_periodically() -> PgResult<()> {
     fn check_now() -> PgResult<()> {
         check().and_then(|()| memory::check())
     }
-    let steps = STEPS.get().wrapping_add(1);
-    STEPS.set(steps);
+    let steps = PERIODIC_CALL_COUNT.get().wrapping_add(1);
+    PERIODIC_CALL_COUNT.set(steps);
     if steps.is_multiple_of(CALLS_PER_FULL_CHECK) || memory::is_sample_due() { check_now() } else { Ok(()) }
 }
 
@@ -133,7 +133,10 @@ pub struct WorkerContext {
 impl WorkerContext {
     /// Captures the calling thread's interrupt source and memory account.
     pub fn inherit() -> WorkerContext {
-        WorkerContext { source: CURRENT.with_borrow(Clone::clone), account: memory::current_account() }
+        WorkerContext {
+            source: INTERRUPT_SOURCE.with_borrow(Clone::clone),
+            account: memory::current_account(),
+        }
     }
 
     /// Creates a worker's context with the calling thread's memory account and a separate interrupt source. A worker

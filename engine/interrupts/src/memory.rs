@@ -36,7 +36,7 @@ pub const MEASUREMENT_STEP_BYTES: usize = 4 << 20;
 const SAMPLE_INTERVAL_BYTES: u64 = 1 << 20;
 /// The interval between measurements of the process's memory while it is near the limit. Allocated memory only becomes
 /// resident when it is written to. The allocator's counters do not show that, so timed measurements are needed.
-const MEASURE_EVERY: Duration = Duration::from_millis(5);
+const NEAR_LIMIT_MEASURE_INTERVAL: Duration = Duration::from_millis(5);
 /// The value of [`AllocationMeter::next_sample_bytes`] for a thread whose allocations are not charged to any account.
 const NEVER_SAMPLE: u64 = u64::MAX;
 
@@ -48,19 +48,19 @@ struct AllocationMeter {
     /// The value of [`AllocationCounters::net_bytes`] up to which allocations have been charged.
     charged_net_bytes: Cell<i64>,
     /// When to measure the process's memory next. Only set while the process is near its memory limit.
-    next_measurement: Cell<Option<Instant>>,
+    next_measurement_at: Cell<Option<Instant>>,
 }
 
 thread_local! {
     static METER: AllocationMeter = const {
         AllocationMeter {
-            counters: Cell::new(AllocationCounters::NONE),
+            counters: Cell::new(AllocationCounters::ALWAYS_ZERO),
             next_sample_bytes: Cell::new(NEVER_SAMPLE),
             charged_net_bytes: Cell::new(0),
-            next_measurement: Cell::new(None),
+            next_measurement_at: Cell::new(None),
         }
     };
-    static ACCOUNT: RefCell<Option<Arc<Account>>> = const { RefCell::new(None) };
+    static CURRENT_ACCOUNT: RefCell<Option<Arc<Account>>> = const { RefCell::new(None) };
 }
 
 /// Enforces the memory limit, as part of every interrupt check. May block while a larger statement is aborted.
@@ -69,7 +69,7 @@ thread_local! {
 /// Fails with `53200` if the process is over its limit and this statement uses the most memory.
 #[inline]
 pub fn check() -> PgResult<()> {
-    if is_sample_due() { sample(0) } else { Ok(()) }
+    if is_sample_due() { sample_allocations(0) } else { Ok(()) }
 }
 
 #[inline]
@@ -83,7 +83,7 @@ pub(crate) fn is_sample_due() -> bool {
 /// Same as [`check`], with these bytes included.
 #[inline]
 pub fn check_allocation(bytes: usize) -> PgResult<()> {
-    if bytes < MEASUREMENT_STEP_BYTES { check() } else { sample(bytes) }
+    if bytes < MEASUREMENT_STEP_BYTES { check() } else { sample_allocations(bytes) }
 }
 
 /// Reserves spare machine memory before a value of this size is copied or converted without an interrupt check (see
@@ -149,7 +149,7 @@ pub fn fail_statement() -> redoubt_error::PgError {
 }
 
 pub(crate) fn current_account() -> Option<Arc<Account>> {
-    ACCOUNT.with_borrow(Clone::clone)
+    CURRENT_ACCOUNT.with_borrow(Clone::clone)
 }
 
 impl Account {
@@ -165,7 +165,8 @@ impl Account {
                 }
             }
         }
-        let is_charged = ACCOUNT.with_borrow(|now| now.as_ref().is_some_and(|now| Arc::ptr_eq(now, self)));
+        let is_charged =
+            CURRENT_ACCOUNT.with_borrow(|now| now.as_ref().is_some_and(|now| Arc::ptr_eq(now, self)));
         let _restore = RestoreAccountGuard((!is_charged).then(|| switch_account(Some(self.clone()))));
         run()
     }
@@ -216,7 +217,7 @@ fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
         if meter.counters.get().is_none() {
             meter.counters.set(AllocationCounters::for_current_thread());
         }
-        meter.next_measurement.set(None);
+        meter.next_measurement_at.set(None);
         if next.is_some() {
             meter.schedule_next_sample()
         } else {
@@ -224,37 +225,37 @@ fn switch_account(next: Option<Arc<Account>>) -> Option<Arc<Account>> {
         }
         meter.take_uncharged_bytes()
     });
-    ACCOUNT.replace(next).inspect(|last| last.add(bytes))
+    CURRENT_ACCOUNT.replace(next).inspect(|last| last.add_bytes(bytes))
 }
 
 /// Charges the thread's outstanding bytes to the account, and returns the account's retained bytes.
 fn flush_charges(account: &Account) -> i64 {
-    account.add(METER.with(AllocationMeter::take_uncharged_bytes));
+    account.add_bytes(METER.with(AllocationMeter::take_uncharged_bytes));
     account.retained_bytes()
 }
 
 /// Charges the thread's recent allocations to its account, and measures the process's memory if a measurement is due.
 /// `claimed_bytes` is the size of an allocation that the caller is about to make; a nonzero value forces a measurement.
 #[cold]
-fn sample(claimed_bytes: usize) -> PgResult<()> {
+fn sample_allocations(claimed_bytes: usize) -> PgResult<()> {
     METER.with(|meter| {
         let Some(account) = current_account().filter(|_| meter.next_sample_bytes.get() != NEVER_SAMPLE)
         else {
             return Ok(());
         };
-        account.add(meter.take_uncharged_bytes());
-        let is_time = meter.next_measurement.get().is_some_and(|at| at <= Instant::now());
+        account.add_bytes(meter.take_uncharged_bytes());
+        let is_time = meter.next_measurement_at.get().is_some_and(|at| at <= Instant::now());
         if account.needs_measurement() || is_time || claimed_bytes > 0 {
-            meter.next_measurement.set(None);
+            meter.next_measurement_at.set(None);
             // Measuring allocates too.
             let Some(is_near) = without_charging(|| budget::wait_for_memory(&account, claimed_bytes)) else {
                 // A cancel also ends the wait for memory, and its error takes precedence.
                 let error = fail_statement();
                 return Err(without_charging(crate::check).err().unwrap_or(error));
             };
-            meter.next_measurement.set(is_near.then(|| Instant::now() + MEASURE_EVERY));
+            meter.next_measurement_at.set(is_near.then(|| Instant::now() + NEAR_LIMIT_MEASURE_INTERVAL));
         }
-        match meter.next_measurement.get() {
+        match meter.next_measurement_at.get() {
             Some(_) => meter.next_sample_bytes.set(0),
             None => meter.schedule_next_sample(),
         }

@@ -68,11 +68,11 @@ pub(crate) struct Builder<'a> {
     pub compiled_subplans: Vec<Vec<SubPlanId>>,
     /// The estimated number of rows for which the node under construction evaluates its expressions. This is the node's
     /// own row count, or the row count of one of its inputs if that is larger.
-    pub expression_rows: f64,
+    pub expression_eval_rows: f64,
     /// The estimated number of times that nested loops start the node under construction.
-    pub expression_loops: f64,
+    pub node_loop_count: f64,
     /// The most recently assigned `EvaluationId`.
-    pub last_identity: EvaluationId,
+    pub last_evaluation_id: EvaluationId,
     /// The subplans of each subquery in the statement. A subquery has a single subplan, unless rewrites have made
     /// copies of it that refer to different columns.
     pub planned_sublinks: BTreeMap<EvaluationId, Vec<(SubLink, SubPlanId)>>,
@@ -82,7 +82,7 @@ pub(crate) struct Builder<'a> {
     pub repeatable_unions: RelSet,
     /// The UNION ALL subqueries whose entries in `referenced_columns` have already been reduced to the columns that the
     /// statement needs.
-    pub narrowed_unions: RelSet,
+    pub unions_with_pruned_columns: RelSet,
     /// Whether the statement changes data or locks rows.
     pub writes_or_locks_rows: bool,
     /// The enclosing subqueries that are currently being planned again with join conditions pushed into them.
@@ -96,7 +96,7 @@ pub(crate) struct Builder<'a> {
     /// Whether the planner might find a much better plan if it knew the parameter values.
     pub is_parameter_sensitive: bool,
     /// For each table that has conditions with parameters, the scan paths that perform well for any parameter values.
-    pub generic_safe_scans: BTreeMap<usize, Vec<std::rc::Rc<Path>>>,
+    pub parameter_insensitive_scans: BTreeMap<usize, Vec<std::rc::Rc<Path>>>,
     /// The relations that hide rows from the user: tables with row security policies, and views with
     /// `security_barrier`.
     pub security_barriers: RelSet,
@@ -116,7 +116,7 @@ pub(crate) struct Builder<'a> {
 #[derive(Debug)]
 pub(crate) struct ChildColumns {
     /// The parent's range-table entry.
-    pub parent: usize,
+    pub parent_rt_index: usize,
     /// For each column of the parent, its attribute number in the partition or inheritance child.
     pub attnos: Vec<i16>,
     /// The parent's columns.
@@ -214,20 +214,20 @@ impl<'a> Builder<'a> {
             compiled_subplans: vec![Vec::new()],
             may_recheck_rows: false,
             repeatable_unions: RelSet::new(),
-            narrowed_unions: RelSet::new(),
+            unions_with_pruned_columns: RelSet::new(),
             writes_or_locks_rows: false,
             replanned_subqueries: Vec::new(),
             prunable_partition_count: Cell::new(0),
             has_nonempty_table: Cell::new(false),
             checks_domains: false,
             is_parameter_sensitive: false,
-            generic_safe_scans: BTreeMap::new(),
+            parameter_insensitive_scans: BTreeMap::new(),
             security_barriers: RelSet::new(),
             folds_stable_functions: Cell::new(false),
             copy_condition: None,
-            expression_rows: 0.0,
-            expression_loops: 1.0,
-            last_identity: EvaluationId::default(),
+            expression_eval_rows: 0.0,
+            node_loop_count: 1.0,
+            last_evaluation_id: EvaluationId::default(),
             planned_sublinks: BTreeMap::new(),
             proc_costs: RefCell::default(),
             statistics: RefCell::default(),
@@ -289,7 +289,7 @@ impl<'a> Builder<'a> {
         if let Some(columns) = self.child_columns.get(&range)
             && let Some(shared) = columns.parent_attno(attno)
         {
-            (range, attno) = (columns.parent, shared);
+            (range, attno) = (columns.parent_rt_index, shared);
         }
         if let Some(&slot) = self.column_slots.get(&(range, attno)) {
             return slot;

@@ -272,7 +272,7 @@ impl PlanCatalog for CatalogReader<'_> {
         let pages = match relation.kind {
             'f' => self
                 .view
-                .usable_wrapper(self.view.foreign_table(relation.oid)?.ftserver)
+                .foreign_data_wrapper_with_handler(self.view.foreign_table(relation.oid)?.ftserver)
                 .map(|_| FOREIGN_PAGES)?,
             _ if relation.has_storage() => self.host.relation_pages(&relation)?,
             _ => 0,
@@ -297,7 +297,7 @@ impl PlanCatalog for CatalogReader<'_> {
                 let indexed = column.expr.as_ref().map_or_else(of_table, Expr::ty);
                 facts.valid &= !collation::nests_bpchar_or_oidvector_domain(self.env, indexed.type_oid)?;
             }
-            facts.valid &= !facts.has_varying_cast(self.env)?;
+            facts.valid &= !facts.has_mutable_cast(self.env)?;
             all.push(Arc::new(facts));
         }
         Ok(all)

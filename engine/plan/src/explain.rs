@@ -148,9 +148,9 @@ pub enum NodeDetail {
     /// The numbers of exact and lossy pages of a bitmap heap scan.
     HeapBlocks {
         /// Pages for which the bitmap listed the individual rows.
-        exact: u64,
+        exact_pages: u64,
         /// Pages for which all rows had to be read.
-        lossy: u64,
+        lossy_pages: u64,
     },
     /// The numbers of rows that MERGE inserted, updated, deleted and skipped.
     MergeCounts([u64; 4]),
@@ -189,7 +189,7 @@ pub struct Measurements {
 
 /// The information that EXPLAIN prints in addition to the plan.
 #[derive(Clone, Copy, Debug)]
-pub struct Report<'a> {
+pub struct ExplainReport<'a> {
     /// The execution statistics, with ANALYZE.
     pub measurements: Option<&'a Measurements>,
     /// For each node, whether pruning removed it before execution. Empty if that is not known.
@@ -218,7 +218,7 @@ pub struct Report<'a> {
 pub fn explain(
     plan: &Plan,
     options: &ExplainOptions,
-    report: &Report<'_>,
+    report: &ExplainReport<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
     let Some(rewritten) = &plan.rule_products else {
@@ -227,9 +227,9 @@ pub fn explain(
     let mut plans: Vec<_> = rewritten
         .other_queries
         .iter()
-        .map(|other| (&**other, Report { measurements: None, pruned_nodes: &[], ..*report }))
+        .map(|other| (&**other, ExplainReport { measurements: None, pruned_nodes: &[], ..*report }))
         .collect();
-    if let Some(place) = rewritten.main_index {
+    if let Some(place) = rewritten.main_query_index {
         plans.insert(place, (plan, *report));
     }
     if plans.len() != 1 && !matches!(options.format, ExplainFormat::Text) {
@@ -252,7 +252,7 @@ fn row_count_decimals() -> usize {
 fn explain_single_plan(
     plan: &Plan,
     options: &ExplainOptions,
-    report: &Report<'_>,
+    report: &ExplainReport<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
     let layout = &layout::Layout::new(plan, report.pruned_nodes)?;
@@ -271,7 +271,7 @@ fn explain_single_plan(
     let mut planning_properties =
         if options.buffers { report.planning_usage.buffer_properties() } else { Vec::new() };
     planning_properties.extend(report.memory.iter().flat_map(PlanningMemory::properties));
-    let summary = properties::Summary {
+    let summary = properties::ExplainSummary {
         planning_ms: report.planning_ms.filter(|_| options.summary),
         execution_ms: measured.map(|measured| measured.execution_ms).filter(|_| options.summary),
         planning_properties,

@@ -21,9 +21,9 @@ pub(crate) struct EnclosingLevel {
     /// The number of the level's first range-table entry.
     first_range: usize,
     /// For each WITH query of this query level, what references to it are replaced with.
-    ctes: Vec<CteUse>,
+    ctes: Vec<CteReplacement>,
     /// The `EvaluationId` that all window functions of this query level share.
-    identity: EvaluationId,
+    evaluation_id: EvaluationId,
     /// The subqueries in the keys of the level's grouping sets, before and after their range-table entries are
     /// renumbered. With this record, another occurrence of the same subquery still compares equal to the key after
     /// renumbering.
@@ -32,7 +32,7 @@ pub(crate) struct EnclosingLevel {
 
 /// How a reference to a WITH query is replaced.
 #[derive(Clone)]
-enum CteUse {
+enum CteReplacement {
     /// The reference is replaced by a copy of this query, which is not yet renumbered.
     Inline(Box<Query>),
     /// The reference is replaced by a scan of the materialized WITH query with this number.
@@ -70,7 +70,7 @@ impl Builder<'_> {
         outer.push(EnclosingLevel {
             first_range,
             ctes: Vec::new(),
-            identity: self.new_identity(),
+            evaluation_id: self.new_evaluation_id(),
             grouping_key_subqueries: grouping_key_subqueries(query),
         });
         let result = self.flatten_level(query, outer, first_range);
@@ -162,10 +162,12 @@ impl Builder<'_> {
                 Ok(false)
             }
             Expr::Aggregate(_) | Expr::WindowFunc(_) => {
-                let own = properties::is_volatile(expr).then(|| self.new_identity());
+                let own = properties::is_volatile(expr).then(|| self.new_evaluation_id());
                 match (expr, outer.last()) {
                     (Expr::Aggregate(call), _) => call.identity = own.unwrap_or_default(),
-                    (Expr::WindowFunc(call), Some(level)) => call.identity = own.unwrap_or(level.identity),
+                    (Expr::WindowFunc(call), Some(level)) => {
+                        call.identity = own.unwrap_or(level.evaluation_id)
+                    }
                     _ => {}
                 }
                 Ok(true)
@@ -174,9 +176,9 @@ impl Builder<'_> {
         }
     }
 
-    pub(crate) fn new_identity(&mut self) -> EvaluationId {
-        self.last_identity.0 += 1;
-        self.last_identity
+    pub(crate) fn new_evaluation_id(&mut self) -> EvaluationId {
+        self.last_evaluation_id.0 += 1;
+        self.last_evaluation_id
     }
 
     fn flatten_sublink(&mut self, link: &mut SubLink, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
@@ -187,7 +189,7 @@ impl Builder<'_> {
             *link = numbered.clone();
             return Ok(());
         }
-        link.identity = self.new_identity();
+        link.identity = self.new_evaluation_id();
         for test in &mut link.tests {
             self.flatten_expr(&mut test.left, outer)?;
             test.call.args[0] = test.left.clone();
@@ -220,7 +222,7 @@ impl Builder<'_> {
                     .checked_sub(1 + *levels_up)
                     .ok_or_else(|| PgError::internal("bad levelsup for a CTE"))?;
                 match outer[level].ctes.get(*index).cloned() {
-                    Some(CteUse::Materialized(number)) => {
+                    Some(CteReplacement::Materialized(number)) => {
                         (*levels_up, *index) = (0, number);
                         // List the definition's dependencies here, because code that inspects the enclosing query can
                         // no longer see the definition.
@@ -233,10 +235,10 @@ impl Builder<'_> {
                         };
                         Ok(())
                     }
-                    Some(CteUse::Inline(mut query)) => {
+                    Some(CteReplacement::Inline(mut query)) => {
                         let inner_levels = outer.split_off(level + 1);
                         let result = self.flatten(&mut query, outer);
-                        shift_levels(&mut query, inner_levels.len());
+                        shift_levels_up(&mut query, inner_levels.len());
                         outer.extend(inner_levels);
                         entry.kind = RteKind::Subquery(query);
                         self.ranges[range].kind = RangeKind::Subquery;
@@ -254,15 +256,15 @@ impl Builder<'_> {
         }
     }
 
-    fn flatten_cte(&mut self, mut cte: Cte, outer: &mut Vec<EnclosingLevel>) -> PgResult<CteUse> {
+    fn flatten_cte(&mut self, mut cte: Cte, outer: &mut Vec<EnclosingLevel>) -> PgResult<CteReplacement> {
         if may_inline(&mut cte, self.ctx.settings.inlines_shared_ctes)? {
-            return Ok(CteUse::Inline(cte.query));
+            return Ok(CteReplacement::Inline(cte.query));
         }
         let number = self.ctes.len();
         self.ctes.push(CteState::default());
         if cte.recursive {
             // A recursive query must be able to find itself while it is renumbered.
-            outer.last_mut().expect("the level was pushed").ctes.push(CteUse::Materialized(number));
+            outer.last_mut().expect("the level was pushed").ctes.push(CteReplacement::Materialized(number));
         }
         let result = self.flatten(&mut cte.query, outer);
         if cte.recursive {
@@ -271,7 +273,7 @@ impl Builder<'_> {
         result?;
         self.record_referenced_columns(&cte.query);
         self.ctes[number].definition = Some(cte);
-        Ok(CteUse::Materialized(number))
+        Ok(CteReplacement::Materialized(number))
     }
 
     fn add_range(&mut self, entry: &RangeTblEntry, local: usize) {
@@ -284,7 +286,7 @@ impl Builder<'_> {
                 _ => 'v',
             };
             self.permissions.push(Permission {
-                range: self.ranges.len(),
+                rt_index: self.ranges.len(),
                 relid: entry.perms_relid,
                 relkind,
                 check_as_user: entry.check_as_user,
@@ -389,7 +391,7 @@ fn aggregate_levels_up(expr: &Expr) -> usize {
 }
 
 /// Adjusts the references to outer levels in a query that is moved `by` levels deeper.
-fn shift_levels(query: &mut Query, by: usize) {
+fn shift_levels_up(query: &mut Query, by: usize) {
     visit::rewrite_query(query, 0, &mut |expr, depth| {
         match expr {
             Expr::Aggregate(aggregate) if aggregate.levels_up > depth => aggregate.levels_up += by,

@@ -79,9 +79,9 @@ pub struct RemoteQuery {
 #[derive(Clone, Copy, Debug)]
 pub struct RemoteColumn {
     /// The range-table entry that defines the column's type and name.
-    pub range: usize,
+    pub rt_index: usize,
     /// The column's position in its range-table entry, counted from 0.
-    pub index: usize,
+    pub column_index: usize,
     /// The slot that receives the column's value. `None` if the slot is taken from [`ForeignScan::table`] instead.
     pub slot: Option<Slot>,
 }

@@ -45,7 +45,7 @@ pub struct Parallelism {
     /// The number of workers, or 0 for serial execution.
     pub workers: usize,
     /// Whether the hint applies regardless of cost (`hard`).
-    pub is_hard: bool,
+    pub ignores_cost: bool,
 }
 
 #[derive(Debug)]
@@ -179,7 +179,7 @@ impl Hints {
     pub fn parallelism(&self, plan: &Plan) -> Option<Parallelism> {
         self.parallel_hints(plan).map(|(_, asked)| asked).reduce(|one, other| Parallelism {
             workers: if one.workers.min(other.workers) == 0 { 0 } else { one.workers.max(other.workers) },
-            is_hard: one.is_hard || other.is_hard,
+            ignores_cost: one.ignores_cost || other.ignores_cost,
         })
     }
 

@@ -38,7 +38,8 @@ pub use catalog_reader::{CatalogReader, Partitions, PlannerCache, PlannerHost, S
 pub use metadata::{PlanCatalog, PlannerContext, PlannerSettings};
 pub use node::{NodeId, NodeKind, Plan, PlanNode};
 pub use planner::{
-    DISABLE_COST, children, is_predicate_implied, plan, plan_copy, skips_through_array, yields_null,
+    DISABLE_COST, children, is_null_on_null_input, is_predicate_implied, plan, plan_copy_from,
+    skips_through_array,
 };
 pub use relabel::{can_relabel, relabel_keeps_datum};
 pub use row_program::{RowProgram, compile_row_program};

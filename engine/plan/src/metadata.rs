@@ -22,7 +22,7 @@ mod settings;
 pub use column_stats::ColumnStats;
 pub use expressions::{column_type, operator_call};
 pub use index::{ExclusionOperator, IndexColumn, IndexForm, IndexInfo};
-pub use settings::{ConstraintExclusion, PlannerSettings, Rewrite, Rewrites};
+pub use settings::{ConstraintExclusion, PlannerSettings, Rewrite, RewriteSet};
 
 /// The size of a relation, now and at its last VACUUM or ANALYZE.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -221,7 +221,7 @@ pub struct TableWriteInfo {
     pub checks: Vec<(Arc<str>, Expr)>,
     /// The old and the new type of a field that a CHECK constraint uses and whose type has changed, as found by
     /// [`redoubt_analyze::find_field_type_change`]. It is set only if `redoubt.strict` rejects such constraints.
-    pub retyped_field: Option<[Oid; 2]>,
+    pub changed_field_types: Option<[Oid; 2]>,
     /// For a partition, its partition constraint, which refers to range-table entry 0.
     pub partition_constraint: Vec<Expr>,
     /// Stored generated columns, over range-table entry 0.
@@ -286,7 +286,7 @@ pub struct ForeignKey {
     /// because it is not locked until the foreign key is enforced.
     pub referenced_definition: Arc<Relation>,
     /// The definition of the referencing table when this struct was built.
-    pub definition: Arc<Relation>,
+    pub referencing_relation: Arc<Relation>,
     /// The unique index on the referenced columns.
     pub index: Arc<IndexInfo>,
     /// The SQL condition that finds the rows which refer to the key `$1`, `$2`, ...

@@ -19,7 +19,7 @@ pub struct ModifyTable {
     /// The target table.
     pub relid: Oid,
     /// The target table's range-table entry.
-    pub range: usize,
+    pub rt_index: usize,
     /// For UPDATE and DELETE, the slot with the target row's ctid.
     pub ctid: Option<Slot>,
     /// The new row, with one slot per attribute. For INSERT, the child node writes these slots.
@@ -82,7 +82,7 @@ pub struct ModifyTable {
     pub target_tree: Option<Box<TargetTree>>,
     /// For a member table of an inheritance tree, the slot and type of each column of the row, for error messages. They
     /// are in the column order of the table that the statement names. Empty for a standalone table.
-    pub error_columns: Vec<(Slot, Oid)>,
+    pub error_message_columns: Vec<(Slot, Oid)>,
     /// For a partitioned target, routes new rows, and rows that an UPDATE moves, to their partitions.
     pub routing: Option<Box<Routing>>,
 }
@@ -158,9 +158,9 @@ pub struct RouterKey {
     /// Its type.
     pub type_oid: Oid,
     /// Its name or expression text, for error messages.
-    pub text: Arc<str>,
+    pub display_text: Arc<str>,
     /// Its hash function, for hash partitioning.
-    pub hash: Option<(ScalarFn, CallSiteId)>,
+    pub hash_function: Option<(ScalarFn, CallSiteId)>,
 }
 
 /// The destination of a routed row: a leaf partition, or a partition that is itself partitioned.
@@ -194,7 +194,7 @@ pub struct TreeTarget {
 
 /// The partitions or inheritance children that one FROM item reads. A row's `tableoid` identifies its table.
 #[derive(Clone, Debug)]
-pub struct TreeMembers {
+pub struct ChildTables {
     /// The row's tableoid.
     pub tableoid: Slot,
     /// The range-table entry and OID of each table.
@@ -260,7 +260,7 @@ pub struct ConflictUpdate {
 #[derive(Debug, Default)]
 pub struct Recheck {
     /// One row mark for each FROM item that the input scans.
-    pub marks: Vec<SourceMark>,
+    pub marks: Vec<FromItemRowMark>,
     /// The slots that the input writes.
     pub written_slots: SlotSet,
     /// Whether every row is rechecked even without a concurrent update (`redoubt.recheck_all_rows`).
@@ -269,13 +269,13 @@ pub struct Recheck {
 
 /// A row mark, which identifies the current row of a FROM item so that it can be fetched again.
 #[derive(Debug)]
-pub struct SourceMark {
+pub struct FromItemRowMark {
     /// The FROM item's range-table entry.
-    pub range: usize,
+    pub rt_index: usize,
     /// The slot with the OID of the row's table. The OID is 0 if the marked FROM item is not a table.
     pub tableoid_slot: Slot,
     /// The identity of the marked row: its ctid or its column values.
-    pub row: MarkedRow,
+    pub row: MarkedRowIdentity,
     /// Whether the recheck after a concurrent update may search the FROM item for another row, if the marked row no
     /// longer joins. This is the case for a UNION ALL.
     pub may_search_other_rows: bool,
@@ -284,7 +284,7 @@ pub struct SourceMark {
 /// The identity of the row that a row mark refers to. If an outer join has null-extended the marked FROM item, the ctid
 /// or the table OID is NULL.
 #[derive(Debug)]
-pub enum MarkedRow {
+pub enum MarkedRowIdentity {
     /// The slot with the row's ctid.
     Ctid(Slot),
     /// The slots with the row's column values, for a row that cannot be fetched again.
@@ -296,7 +296,7 @@ impl Recheck {
     pub fn marked_range(&self, plan: &Plan, id: NodeId) -> Option<usize> {
         let range = plan.nodes[id.index()].kind.scanned_range()?;
         let item = plan.ranges[range].parent.unwrap_or(range);
-        self.marks.iter().any(|mark| mark.range == item).then_some(range)
+        self.marks.iter().any(|mark| mark.rt_index == item).then_some(range)
     }
 
     /// Returns the node at or below `id` that scans `range`, a range-table entry with a row mark.
@@ -312,8 +312,8 @@ impl Recheck {
     pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
         self.marks.iter().flat_map(|mark| {
             let row = match &mark.row {
-                MarkedRow::Ctid(ctid) => std::slice::from_ref(ctid),
-                MarkedRow::Values(slots) => slots,
+                MarkedRowIdentity::Ctid(ctid) => std::slice::from_ref(ctid),
+                MarkedRowIdentity::Values(slots) => slots,
             };
             row.iter().copied().chain([mark.tableoid_slot])
         })
@@ -324,15 +324,15 @@ impl NodeKind {
     /// The range-table entry that a scan reads.
     pub fn scanned_range(&self) -> Option<usize> {
         match self {
-            NodeKind::SeqScan(node) => Some(node.scan.range),
-            NodeKind::IndexScan(node) => Some(node.scan.range),
-            NodeKind::BitmapHeapScan(node) => Some(node.scan.range),
-            NodeKind::TidScan(node) => Some(node.scan.range),
-            NodeKind::ForeignScan(node) => node.table_columns.as_ref().map(|table| table.range),
+            NodeKind::SeqScan(node) => Some(node.scan.rt_index),
+            NodeKind::IndexScan(node) => Some(node.scan.rt_index),
+            NodeKind::BitmapHeapScan(node) => Some(node.scan.rt_index),
+            NodeKind::TidScan(node) => Some(node.scan.rt_index),
+            NodeKind::ForeignScan(node) => node.table_columns.as_ref().map(|table| table.rt_index),
             NodeKind::SubqueryScan { range, .. } => Some(*range),
-            NodeKind::FunctionScan(node) => Some(node.range),
-            NodeKind::TuplestoreScan(node) => Some(node.range),
-            NodeKind::ValuesScan(node) => Some(node.range),
+            NodeKind::FunctionScan(node) => Some(node.rt_index),
+            NodeKind::TuplestoreScan(node) => Some(node.rt_index),
+            NodeKind::ValuesScan(node) => Some(node.rt_index),
             NodeKind::CteScan(node) | NodeKind::WorkTableScan(node) => Some(node.range),
             _ => None,
         }
@@ -354,7 +354,7 @@ pub struct LockRows {
 #[derive(Debug)]
 pub struct RowLock {
     /// The range-table entry of the locked relation.
-    pub range: usize,
+    pub rt_index: usize,
     /// The OID of the table whose rows are locked.
     pub relid: Oid,
     /// The slot with the row's ctid. It is NULL if an outer join has null-extended the relation.
@@ -364,5 +364,5 @@ pub struct RowLock {
     /// What to do if another transaction holds a conflicting lock.
     pub wait: LockWait,
     /// The partitions or inheritance children that may contain the row, if the relation has several.
-    pub tree_members: Option<TreeMembers>,
+    pub tree_members: Option<ChildTables>,
 }

@@ -136,7 +136,7 @@ pub struct OutputColumn {
 #[derive(Clone, Debug)]
 pub struct Permission {
     /// The range-table entry that needs the privileges.
-    pub range: usize,
+    pub rt_index: usize,
     /// The OID of the relation.
     pub relid: Oid,
     /// The relation's `relkind`, for the error message.
@@ -356,7 +356,7 @@ pub enum NodeKind {
         children: Vec<NodeId>,
         /// The range-table entry of the parent table whose partitions or children the inputs read, or `None` for a set
         /// operation.
-        range: Option<usize>,
+        parent_rt_index: Option<usize>,
         /// Run-time partition pruning, by values that are not known at planning time.
         pruning: Option<Box<Pruning>>,
     },
@@ -398,7 +398,7 @@ pub struct MergeAppend {
     /// The input nodes.
     pub children: Vec<NodeId>,
     /// The range-table entry of the parent table whose partitions or inheritance children the inputs read.
-    pub range: usize,
+    pub parent_rt_index: usize,
     /// The sort keys, most significant first. Their slots are those of the first input.
     pub keys: Vec<SortKey>,
     /// The key slots of each input.
@@ -487,7 +487,7 @@ pub struct RecursiveUnion {
     /// The recursive term.
     pub recursive_term: NodeId,
     /// The working table's number among `Plan::ctes`.
-    pub cte: usize,
+    pub cte_index: usize,
     /// The slot that represents the contents of the working table.
     pub work_table_slot: Slot,
     /// Result columns, which both terms write.

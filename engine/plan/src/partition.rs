@@ -58,7 +58,7 @@ pub struct PartitionColumn {
     /// Its attribute number, 0 for an expression.
     pub attno: i16,
     /// The column's name or the expression's SQL text, for messages.
-    pub text: Arc<str>,
+    pub display_name: Arc<str>,
     /// The expression that computes the key column from a row. It refers to the table as range-table entry 0.
     pub expr: Expr,
     /// Its type.
@@ -80,7 +80,7 @@ pub struct PartitionColumn {
 impl PartitionColumn {
     /// Whether the planner can infer a row's partition from this key column. That requires queries to compute and
     /// compare the column's values exactly as was done when the rows were stored.
-    pub(crate) fn determines_partition(
+    pub(crate) fn can_infer_partition(
         &self,
         env: &dyn redoubt_functions::Env,
     ) -> redoubt_error::PgResult<bool> {
@@ -484,7 +484,7 @@ mod tests {
         Datum::Int4(value)
     }
 
-    fn range(from: RangeDatum, to: RangeDatum) -> PartitionBound {
+    fn range_bound(from: RangeDatum, to: RangeDatum) -> PartitionBound {
         PartitionBound::Range { from: vec![from], to: vec![to] }
     }
 
@@ -504,9 +504,9 @@ mod tests {
         check(
             PartitionStrategy::Range,
             &[
-                range(value(10), value(20)),
-                range(RangeDatum::Min, value(5)),
-                range(value(20), RangeDatum::Max),
+                range_bound(value(10), value(20)),
+                range_bound(RangeDatum::Min, value(5)),
+                range_bound(value(20), RangeDatum::Max),
             ],
             &[(int(4), Some(1)), (int(5), None), (int(10), Some(0)), (int(20), Some(2)), (Datum::Null, None)],
         );
@@ -524,13 +524,13 @@ mod tests {
     #[test]
     fn overlaps_are_found() {
         let value = |value| RangeDatum::Value(int(value));
-        let known = [range(value(10), value(20)), range(RangeDatum::Min, value(5))];
+        let known = [range_bound(value(10), value(20)), range_bound(RangeDatum::Min, value(5))];
         let table =
             PartitionLookup::new(PartitionStrategy::Range, vec![ValueOrder::code_point(INT4)], &known);
-        assert_eq!(table.find_overlapping_partition(&range(value(5), value(10))), None);
-        assert_eq!(table.find_overlapping_partition(&range(value(5), value(11))), Some(0));
-        assert_eq!(table.find_overlapping_partition(&range(value(4), value(6))), Some(1));
-        assert_eq!(table.find_overlapping_partition(&range(value(20), RangeDatum::Max)), None);
+        assert_eq!(table.find_overlapping_partition(&range_bound(value(5), value(10))), None);
+        assert_eq!(table.find_overlapping_partition(&range_bound(value(5), value(11))), Some(0));
+        assert_eq!(table.find_overlapping_partition(&range_bound(value(4), value(6))), Some(1));
+        assert_eq!(table.find_overlapping_partition(&range_bound(value(20), RangeDatum::Max)), None);
         let hash = |modulus, remainder| PartitionBound::Hash { modulus, remainder };
         let table = PartitionLookup::new(
             PartitionStrategy::Hash,

@@ -32,13 +32,14 @@ use redoubt_error::{PgError, PgResult};
 /// Fails if evaluating a constant expression or reading the catalog fails, and with `0A000` for an unsupported feature.
 pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     if let Some(rewritten) = query.rewritten.take() {
-        let RuleQueries { command, other_queries, main_index, command_tag_index, rule_kind } = *rewritten;
+        let RuleQueries { command, other_queries, main_query_index, command_tag_index, rule_kind } =
+            *rewritten;
         let others =
             other_queries.into_iter().map(|other| Ok(plan(other, ctx)?.into())).collect::<PgResult<_>>()?;
         let rule_products = Some(Box::new(RuleQueries {
             command,
             other_queries: others,
-            main_index,
+            main_query_index,
             command_tag_index,
             rule_kind,
         }));
@@ -72,7 +73,7 @@ fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> 
         _ => builder.plan_modify(query, true)?,
     };
     builder.plan_unread_modifying_ctes()?;
-    builder.finish(command, planned)
+    builder.finish_plan(command, planned)
 }
 
 /// Plans COPY FROM as an INSERT of one row of parameters, which is executed for many rows. `condition` is its WHERE
@@ -80,7 +81,7 @@ fn plan_statement(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> 
 ///
 /// # Errors
 /// The same as [`plan`].
-pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
+pub fn plan_copy_from(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     let mut builder = Builder::new(ctx);
     let condition_reads = condition.as_ref().is_some_and(may_see_statement_changes);
     builder.copy_condition = condition;
@@ -91,7 +92,7 @@ pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext
     if let NodeKind::ModifyTable(node) = &mut builder.node_mut(planned.root).kind {
         node.may_read_copied_rows = condition_reads || defaults_read;
     }
-    builder.finish(CommandType::Insert, planned)
+    builder.finish_plan(CommandType::Insert, planned)
 }
 
 /// A planned statement: its top node, its visible columns and their first slot.
@@ -160,7 +161,7 @@ impl<'a> Builder<'a> {
         Ok(TopPlan { root, columns, first_column_slot })
     }
 
-    fn finish(mut self, command: CommandType, top: TopPlan) -> PgResult<Plan> {
+    fn finish_plan(mut self, command: CommandType, top: TopPlan) -> PgResult<Plan> {
         self.fill_scan_columns();
         if self.subplans.iter().any(|subplan| subplan.is_repeatable) {
             // A volatile call between two runs may change a setting that the subquery reads.
@@ -209,8 +210,8 @@ impl<'a> Builder<'a> {
 
 pub use crate::node::children;
 pub use conditions::constraint_proof::is_predicate_implied;
+pub use inspect::is_null_on_null_input;
 pub(crate) use inspect::replace_case_test;
-pub use inspect::yields_null;
 pub(crate) use path::inheritance::map_columns_by_name;
 pub use path::order::DISABLE_COST;
 pub use path::skip_scan::skips_through_array;

@@ -449,13 +449,13 @@ pub enum AssignmentTarget {
         /// Whether this is a slice.
         slice: bool,
         /// The kind of container.
-        container: Container,
+        container: SubscriptContainer,
     },
 }
 
 /// The kinds of values that can be subscripted.
 #[derive(Clone, Copy, Debug)]
-pub enum Container {
+pub enum SubscriptContainer {
     /// An array of this element type.
     Array(Oid),
     /// A type of fixed length, such as `point`.

@@ -20,7 +20,7 @@ pub(crate) const EQUAL_STRATEGY: u8 = 3;
 const GREATER_STRATEGY: u8 = 5;
 /// The maximum number of combinations of value lists and OR arms that pruning examines for a multi-column partition
 /// key.
-const MAX_COMBINATIONS: usize = 256;
+const MAX_KEY_COMBINATIONS: usize = 256;
 
 /// The run-time pruning of an Append or Merge Append, which selects the children to scan.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct Pruning {
     /// The values that the keys are compared with.
     pub operands: Vec<CompiledValue>,
     /// For each operand, whether computing it needs an outer row or a subquery.
-    pub(crate) needs_outer_row: Vec<bool>,
+    pub(crate) operand_needs_outer_row: Vec<bool>,
     /// For each operand, whether pruning may ignore an error in computing it. The partition scans raise the error again
     /// if a row reaches the condition with that operand.
     pub(crate) may_ignore_error: Vec<bool>,
@@ -58,7 +58,7 @@ impl Pruning {
         compute: impl FnMut(&'a CompiledValue) -> PgResult<Datum>,
         env: &dyn Env,
     ) -> PgResult<Vec<usize>> {
-        self.select_with_known_operands(self.needs_outer_row.clone(), compute, env)
+        self.select_with_known_operands(self.operand_needs_outer_row.clone(), compute, env)
     }
 
     fn select_with_known_operands<'a>(
@@ -163,16 +163,16 @@ pub(crate) struct BoundSearch<'a> {
 
 /// A test of one column against one value.
 #[derive(Clone, Copy)]
-struct Restriction<'a> {
+struct ColumnRestriction<'a> {
     column: usize,
     value: &'a Datum,
     /// The comparison, or `None` for [`KeyTest::IsNullOrBoolean`].
     test: Option<&'a Comparison>,
 }
 
-impl<'a> Restriction<'a> {
+impl<'a> ColumnRestriction<'a> {
     fn new(test: &'a Comparison, value: &'a Datum) -> Self {
-        Restriction { column: test.column, value, test: Some(test) }
+        ColumnRestriction { column: test.column, value, test: Some(test) }
     }
 
     fn strategy(&self) -> u8 {
@@ -199,7 +199,7 @@ impl Alternatives<'_> {
 impl<'a> BoundSearch<'a> {
     /// Returns the partitions that may have rows which pass all tests, as positions in the order of their bounds.
     pub(crate) fn matching_partitions(&self, tests: &'a [KeyTest]) -> PgResult<BTreeSet<usize>> {
-        let budget = if self.info.key.columns.len() > 1 { MAX_COMBINATIONS } else { 0 };
+        let budget = if self.info.key.columns.len() > 1 { MAX_KEY_COMBINATIONS } else { 0 };
         let found = self.candidates_for_all(tests, Vec::new(), Vec::new(), budget)?;
         Ok(found.unwrap_or_else(|| (0..self.info.lookup.ordered_partitions().len()).collect()))
     }
@@ -209,7 +209,7 @@ impl<'a> BoundSearch<'a> {
     fn candidates_for_all(
         &self,
         tests: &'a [KeyTest],
-        mut known: Vec<Restriction<'a>>,
+        mut known: Vec<ColumnRestriction<'a>>,
         mut open: Vec<Alternatives<'a>>,
         budget: usize,
     ) -> PgResult<CandidatePartitions> {
@@ -218,10 +218,10 @@ impl<'a> BoundSearch<'a> {
                 KeyTest::Compare(test) | KeyTest::CompareAny(test)
                     if self.is_unknown.get(test.operand_index) == Some(&true) => {}
                 KeyTest::Compare(test) => {
-                    known.push(Restriction::new(test, &self.values[test.operand_index]))
+                    known.push(ColumnRestriction::new(test, &self.values[test.operand_index]))
                 }
                 KeyTest::IsNullOrBoolean { column, value } => {
-                    known.push(Restriction { column: *column, value, test: None })
+                    known.push(ColumnRestriction { column: *column, value, test: None })
                 }
                 KeyTest::Or(arms) => open.push(Alternatives::Arms(arms)),
                 KeyTest::CompareAny(test) => match &self.values[test.operand_index] {
@@ -242,7 +242,7 @@ impl<'a> BoundSearch<'a> {
     fn candidates_for_any(
         &self,
         alternatives: Alternatives<'a>,
-        known: &[Restriction<'a>],
+        known: &[ColumnRestriction<'a>],
         open: &[Alternatives<'a>],
         budget: usize,
     ) -> PgResult<CandidatePartitions> {
@@ -252,13 +252,13 @@ impl<'a> BoundSearch<'a> {
                 arms.iter().map(|arm| self.candidates_for_all(arm, known.to_vec(), open.to_vec(), budget)),
             ),
             Alternatives::Elements(test, values) => union(values.iter().map(|value| {
-                let known = known.iter().copied().chain([Restriction::new(test, value)]).collect();
+                let known = known.iter().copied().chain([ColumnRestriction::new(test, value)]).collect();
                 self.candidates_for_all(&[], known, open.to_vec(), budget)
             })),
         }
     }
 
-    fn search(&self, restrictions: &[Restriction<'_>]) -> PgResult<CandidatePartitions> {
+    fn search(&self, restrictions: &[ColumnRestriction<'_>]) -> PgResult<CandidatePartitions> {
         let table = &self.info.lookup;
         let only = |found: Option<usize>| {
             BTreeSet::from_iter(found.map(|partition| table.partition_position(partition)))
@@ -278,7 +278,7 @@ impl<'a> BoundSearch<'a> {
         if !has_value(0) {
             return Ok(None);
         }
-        let intervals = Intervals {
+        let intervals = SelectedKeyIntervals {
             search: self,
             restrictions,
             incomparable_restriction: Cell::new(None),
@@ -293,12 +293,12 @@ impl<'a> BoundSearch<'a> {
     }
 
     /// Returns the key's hash code, if every column has a known value. NULLs do not contribute to it.
-    fn key_hash(&self, known: &[Restriction<'_>]) -> PgResult<Option<u64>> {
+    fn key_hash(&self, known: &[ColumnRestriction<'_>]) -> PgResult<Option<u64>> {
         let mut all = 0;
         for column in 0..self.info.key.columns.len() {
             match known.iter().find(|one| one.column == column) {
-                Some(Restriction { value: Datum::Null, .. }) => {}
-                Some(&Restriction { value, test: Some(test), .. }) => {
+                Some(ColumnRestriction { value: Datum::Null, .. }) => {}
+                Some(&ColumnRestriction { value, test: Some(test), .. }) => {
                     let code =
                         self.call_test_function(test, [value.clone(), Datum::Int8(HASH_SEED)], types::INT8)?;
                     all = combine_hashes(all, code.as_int8()? as u64);
@@ -313,7 +313,7 @@ impl<'a> BoundSearch<'a> {
     /// is `Less` or `Greater`, the position just below or just above the value is tested instead.
     fn compare_bound_with_keys(
         &self,
-        one: &Restriction<'_>,
+        one: &ColumnRestriction<'_>,
         bound: &Datum,
         side: Ordering,
     ) -> PgResult<Option<Ordering>> {
@@ -345,16 +345,16 @@ impl<'a> BoundSearch<'a> {
 
 /// The intervals of partition key values that one search of the partition bounds selects. Each is defined by conditions
 /// that compare a key column with a non-NULL value.
-struct Intervals<'a> {
+struct SelectedKeyIntervals<'a> {
     search: &'a BoundSearch<'a>,
-    restrictions: &'a [Restriction<'a>],
+    restrictions: &'a [ColumnRestriction<'a>],
     /// The index of a restriction whose value cannot be compared with the bounds. The search must be repeated without
     /// it.
     incomparable_restriction: Cell<Option<usize>>,
     error: Cell<Option<PgError>>,
 }
 
-impl KeyIntervals for Intervals<'_> {
+impl KeyIntervals for SelectedKeyIntervals<'_> {
     fn compare_with_interval(&self, column: usize, value: &Datum, side: Ordering) -> Ordering {
         let mut place = Ordering::Equal;
         for (at, one) in self.restrictions.iter().enumerate().filter(|(_, one)| one.column == column) {

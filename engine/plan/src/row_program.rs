@@ -39,7 +39,7 @@ pub fn compile_row_program(
     let mut builder = Builder::new(ctx);
     let count = desc.len();
     let first_row_slot = builder.new_slots(count);
-    for range in 0..=ROW_RANGE {
+    for range in 0..=ROW_RT_INDEX {
         builder.ranges.push(PlanRange {
             sample: None,
             alias: "".into(),
@@ -51,12 +51,12 @@ pub fn compile_row_program(
         builder.local_range_indexes.push(range);
     }
     for at in 0..count {
-        builder.column_slots.insert((ROW_RANGE, at as i16 + 1), first_row_slot.plus(at));
+        builder.column_slots.insert((ROW_RT_INDEX, at as i16 + 1), first_row_slot.plus(at));
     }
     let mut program = Program::default();
     let mut output_slots = Vec::with_capacity(exprs.len());
     for expr in exprs {
-        let expr = builder.map_to_row(expr, ROW_RANGE)?;
+        let expr = builder.rebind_to_row(expr, ROW_RT_INDEX)?;
         let slot = builder.new_slot();
         let step = builder.compile_into(&expr, slot)?;
         program.append(step);
@@ -105,4 +105,4 @@ pub fn compile_row_program(
 }
 
 /// The range-table entry that represents the row. The input expressions refer to it as entry 0.
-const ROW_RANGE: usize = 1;
+const ROW_RT_INDEX: usize = 1;

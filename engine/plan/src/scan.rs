@@ -11,7 +11,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct ScanColumns {
     /// The range-table entry scanned.
-    pub range: usize,
+    pub rt_index: usize,
     /// The OID of the scanned table.
     pub relid: Oid,
     /// User columns: attribute number (1-based) and slot, ascending by number.
@@ -193,7 +193,7 @@ pub struct BitmapIndexScan {
     /// The OID of the indexed table, which determines the types of the key values.
     pub relid: Oid,
     /// The table's range-table entry, for EXPLAIN.
-    pub range: usize,
+    pub rt_index: usize,
     /// The index to scan.
     pub index: Arc<crate::metadata::IndexInfo>,
     /// The index conditions.
@@ -217,7 +217,7 @@ pub struct TidScan {
 #[derive(Debug)]
 pub struct FunctionScan {
     /// The range-table entry of the FROM item.
-    pub range: usize,
+    pub rt_index: usize,
     /// The function calls.
     pub functions: Vec<ScanFunction>,
     /// The slot for the row number of WITH ORDINALITY.
@@ -257,7 +257,7 @@ pub enum ScanCall {
 #[derive(Debug)]
 pub struct TuplestoreScan {
     /// The range-table entry.
-    pub range: usize,
+    pub rt_index: usize,
     /// The parameter that holds the transition table's rows.
     pub rows_param: CompiledValue,
     /// Columns that are read: column index and slot.
@@ -268,7 +268,7 @@ pub struct TuplestoreScan {
 #[derive(Debug)]
 pub struct ValuesScan {
     /// The range-table entry.
-    pub range: usize,
+    pub rt_index: usize,
     /// The rows of the VALUES list.
     pub rows: Vec<ValuesRow>,
     /// Columns that are read: column index and slot.
@@ -290,7 +290,7 @@ pub struct CteScan {
     /// The range-table entry.
     pub range: usize,
     /// The index of the WITH query in `Plan::ctes`.
-    pub cte: usize,
+    pub cte_index: usize,
     /// The columns that are read, as (column index in the WITH query, slot).
     pub columns: Box<[(usize, Slot)]>,
     /// The alias of the range-table entry.

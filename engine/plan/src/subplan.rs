@@ -21,7 +21,7 @@ impl SubPlanId {
 #[derive(Debug)]
 pub struct SubPlan {
     /// The `EvaluationId` of the subquery that this plan implements.
-    pub identity: EvaluationId,
+    pub evaluation_id: EvaluationId,
     /// Its top node.
     pub root: NodeId,
     /// The kind of subquery.
@@ -75,7 +75,7 @@ pub enum SubPlanKind {
     /// An ANY or ALL subquery, which compares the left operands with each row.
     Quantified {
         /// True for ANY, false for ALL.
-        any: bool,
+        is_any: bool,
         /// Computes the left sides, before the subquery runs.
         left_program: Program,
         /// The slots of the left operands.

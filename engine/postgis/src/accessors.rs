@@ -1,6 +1,6 @@
 //! Accessor functions, which return the properties and parts of a geometry.
 
-use crate::calls::{count_steps, error, interruptible};
+use crate::calls::{count_steps, interruptible, postgis_error};
 use crate::edit::collections::homogenize;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::scalar;
@@ -55,8 +55,8 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
         scalar!(|g: Geometry| g.shape.into_parts().into_iter().filter_map(rings).flatten().count() as i32),
     );
     x.function("st_memsize(geometry) int4", scalar!(|g: Geometry| serialized_bytes(&g) as i32));
-    x.function("st_summary(geometry) text", scalar!(|g: Geometry| summary(&g, "")));
-    x.function("st_summary(geography) text", scalar!(|g: Geometry| summary(&g, "G")));
+    x.function("st_summary(geometry) text", scalar!(|g: Geometry| format_summary(&g, "")));
+    x.function("st_summary(geography) text", scalar!(|g: Geometry| format_summary(&g, "G")));
     for name in ["st_orderingequals", "_st_orderingequals"] {
         x.function(
             &format!("{name}(geom1 geometry, geom2 geometry) bool"),
@@ -153,7 +153,7 @@ pub(crate) fn point_coord(g: StoredGeometry<'_>, letter: char) -> PgResult<Optio
     if g.kind == Kind::Point {
         Ok(g.point())
     } else {
-        Err(error(format!("Argument to ST_{letter}() must have type POINT")))
+        Err(postgis_error(format!("Argument to ST_{letter}() must have type POINT")))
     }
 }
 
@@ -277,7 +277,7 @@ fn serialized_bytes(g: &Geometry) -> usize {
         + g.dims.count() * (g.shape.coords().count() + usize::from(has_stored_bbox(&g.shape))))
 }
 
-fn summary(g: &Geometry, geodetic: &str) -> PgResult<String> {
+fn format_summary(g: &Geometry, geodetic: &str) -> PgResult<String> {
     let mut out = String::new();
     write_summary(&mut out, g, &g.shape, geodetic, 0).map(|()| out)
 }

@@ -83,7 +83,7 @@ fn unwind_payload_to_error(payload: Box<dyn Any + Send>) -> PgError {
             .downcast_ref::<String>()
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied());
-        error("could not compute with this geometry").detail(reason.unwrap_or_default())
+        postgis_error("could not compute with this geometry").detail(reason.unwrap_or_default())
     })
 }
 
@@ -126,7 +126,7 @@ pub fn argument<'a, T: FromDatum<'a>>(args: &'a [Datum], position: usize) -> PgR
 }
 
 /// Returns an error with SQLSTATE `XX000`, which PostGIS uses for most of its errors.
-pub fn error(message: impl Into<String>) -> PgError {
+pub fn postgis_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INTERNAL_ERROR, message)
 }
 
@@ -198,7 +198,7 @@ pub fn declare_aggregate(
     .called_on_null();
     if x.functions.iter().all(|function| function.name != last.0) {
         x.declare_function(
-            &format!("{}(internal) {}", last.0, declared.result),
+            &format!("{}(internal) {}", last.0, declared.result_type),
             Some(ExtensionSymbol::Final(last.1)),
         )
         .called_on_null();
@@ -207,7 +207,7 @@ pub fn declare_aggregate(
 }
 
 /// A `TransFn` that stores every input row in the aggregate's state.
-pub fn gather(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+pub fn gather_rows(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let gathered = state.get_or_init(|_| Ok(GatheredRows::default()))?;
     gathered.bytes +=
         size_of::<Vec<Datum>>() + size_of_val(args) + args.iter().map(Datum::payload_bytes).sum::<usize>();

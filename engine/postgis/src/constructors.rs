@@ -1,7 +1,7 @@
 //! Constructors, which build geometries from numbers and from simpler geometries.
 
 use crate::boxes::Bounds;
-use crate::calls::{Geometries, argument, declare_aggregate, error, gather, notice};
+use crate::calls::{Geometries, argument, declare_aggregate, gather_rows, notice, postgis_error};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::types::valid_srid;
@@ -44,7 +44,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
         "st_makeline(geom1 geometry, geom2 geometry) geometry",
         scalar!(ctx, |a: Geometry, b: Geometry| {
             if a.kind().max(b.kind()) > Kind::LineString {
-                return Err(error("ST_MakeLine joins only points and linestrings"));
+                return Err(postgis_error("ST_MakeLine joins only points and linestrings"));
             }
             a.check_same_srid(&b, "LWGEOM_makeline")?;
             make_line(Geometries(vec![a, b]), ctx.env)
@@ -57,14 +57,14 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     declare_aggregate(
         x,
         "st_makeline(geometry) geometry",
-        ("pgis_makeline_transfn", gather),
+        ("pgis_makeline_transfn", gather_rows),
         ("pgis_makeline_finalfn", gathered!(ctx, |rows| make_line(Geometries::from_rows(rows)?, ctx.env))),
     );
     x.function(
         "st_linefrommultipoint(geometry) geometry",
         scalar!(|g: Geometry| {
             if g.kind() != Kind::MultiPoint {
-                return Err(error("ST_LineFromMultiPoint takes only a multipoint"));
+                return Err(postgis_error("ST_LineFromMultiPoint takes only a multipoint"));
             }
             g.with_shape(Shape::LineString(g.shape.coords().collect()))
         }),
@@ -126,7 +126,7 @@ fn make_polygon(shell: Geometry, holes: Vec<Geometry>) -> PgResult<Geometry> {
             Shape::LineString(_) => "does not end where it begins",
             _ => "is not a linestring",
         };
-        Err(error(if at == 0 { format!("the shell {fault}") } else { format!("hole {at} {fault}") }))
+        Err(postgis_error(if at == 0 { format!("the shell {fault}") } else { format!("hole {at} {fault}") }))
     };
     Ok(Geometry {
         srid,

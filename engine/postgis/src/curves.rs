@@ -4,7 +4,7 @@ mod fitting;
 
 use crate::accessors::rings;
 use crate::boxes::circle_through_points;
-use crate::calls::{count_steps, error};
+use crate::calls::{count_steps, postgis_error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use redoubt_error::{PgError, PgResult, code};
@@ -139,9 +139,9 @@ impl LinearizeOptions {
             1 => "a positive distance",
             2 if tolerance > 0.0 => return Ok(tolerance),
             2 => "a positive angle",
-            other => return Err(error(format!("toltype is {other}, but must be 0, 1 or 2"))),
+            other => return Err(postgis_error(format!("toltype is {other}, but must be 0, 1 or 2"))),
         };
-        Err(error(format!("the tolerance is {tolerance}, but must be {rule}")))
+        Err(postgis_error(format!("the tolerance is {tolerance}, but must be {rule}")))
     }
 
     fn interior_points(&self, arc @ [start, middle, end]: [Coord; 3]) -> PgResult<Vec<Coord>> {

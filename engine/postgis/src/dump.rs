@@ -1,7 +1,7 @@
 //! `ST_Dump` and its variants, which return a row for each part, ring, segment or point of a geometry, together with
 //! its index path.
 
-use crate::calls::{error, result_row};
+use crate::calls::{postgis_error, result_row};
 use crate::model::{Coord, Geometry, Shape};
 use crate::set;
 use redoubt_error::PgResult;
@@ -13,18 +13,20 @@ use redoubt_functions::{CallContext, Datum, interrupts, memory, types};
 pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     x.set_returning_function(
         "st_dump(geometry) setof geometry_dump",
-        set!(ctx, |g: Geometry| Dump::run(ctx, &g, |dump, leaf| dump.emit_row(&[], leaf.clone()))?),
+        set!(ctx, |g: Geometry| DumpBuilder::run(ctx, &g, |dump, leaf| dump.emit_row(&[], leaf.clone()))?),
     );
     x.set_returning_function(
         "st_dumppoints(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| {
-            Dump::run(ctx, &g, |dump, leaf| dump.emit_windows(leaf, 1, |run| Shape::Point(Some(run[0]))))?
+            DumpBuilder::run(ctx, &g, |dump, leaf| {
+                dump.emit_windows(leaf, 1, |run| Shape::Point(Some(run[0])))
+            })?
         }),
     );
     x.set_returning_function(
         "st_dumpsegments(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| {
-            Dump::run(ctx, &g, |dump, leaf| {
+            DumpBuilder::run(ctx, &g, |dump, leaf| {
                 if leaf.has_arc() {
                     Ok(())
                 } else {
@@ -36,8 +38,10 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     x.set_returning_function(
         "st_dumprings(geometry) setof geometry_dump",
         set!(ctx, |g: Geometry| {
-            let Shape::Polygon(_) = g.shape else { return Err(error("ST_DumpRings takes only a polygon")) };
-            Dump::run(ctx, &g, |dump, leaf| {
+            let Shape::Polygon(_) = g.shape else {
+                return Err(postgis_error("ST_DumpRings takes only a polygon"));
+            };
+            DumpBuilder::run(ctx, &g, |dump, leaf| {
                 leaf.paths()
                     .zip(0..)
                     .try_for_each(|(ring, at)| dump.emit_row(&[at], Shape::Polygon(vec![ring.into()])))
@@ -46,18 +50,18 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     );
 }
 
-type DumpVisitor = fn(&mut Dump<'_>, &Shape) -> PgResult<()>;
+type DumpVisitor = fn(&mut DumpBuilder<'_>, &Shape) -> PgResult<()>;
 
-struct Dump<'a> {
+struct DumpBuilder<'a> {
     ctx: &'a CallContext<'a>,
     input_geometry: &'a Geometry,
     index_path: Vec<i32>,
     rows: Vec<Datum>,
 }
 
-impl Dump<'_> {
+impl DumpBuilder<'_> {
     fn run(ctx: &CallContext<'_>, input_geometry: &Geometry, visit: DumpVisitor) -> PgResult<Vec<Datum>> {
-        let mut dump = Dump { ctx, input_geometry, index_path: Vec::new(), rows: Vec::new() };
+        let mut dump = DumpBuilder { ctx, input_geometry, index_path: Vec::new(), rows: Vec::new() };
         if !input_geometry.is_empty() {
             dump.visit_members(&input_geometry.shape, visit)?;
         }

@@ -5,7 +5,7 @@ pub(crate) mod collections;
 mod order;
 mod vertices;
 
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::{Coord, Dims, Geometry};
 use crate::scalar;
 use crate::types::{to_geography, with_valid_srid};
@@ -46,7 +46,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
         "st_shiftlongitude(geometry) geometry",
         scalar!(|g: Geometry| {
             if g.shape.has_arc() {
-                return Err(error(format!(
+                return Err(postgis_error(format!(
                     "ST_ShiftLongitude cannot move the arcs of a {}",
                     g.kind().name()
                 )));
@@ -60,7 +60,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
     );
     x.function("st_quantizecoordinates(g geometry, prec_x int4, prec_y int4 = NULL, prec_z int4 = NULL, prec_m int4 = NULL) geometry",
         scalar!(|g: Option<Geometry>, x: Option<i32>, y: Option<i32>, z: Option<i32>, m: Option<i32>| {
-            let x = x.ok_or_else(|| error("Must specify precision"))?;
+            let x = x.ok_or_else(|| postgis_error("Must specify precision"))?;
             let decimals = Coord::from_ordinates(Dims::XYZM, [None, y, z, m].map(|own| own.unwrap_or(x).into()));
             g.map(|g| map_coords(g, |at| at.zip_with(decimals, quantize)))
         })).called_on_null();
@@ -91,19 +91,19 @@ fn force_dims(mut g: Geometry, z: Option<f64>, m: Option<f64>) -> Geometry {
 
 fn swap_ordinates(g: Geometry, names: &str) -> PgResult<Geometry> {
     let &[first, second] = names.as_bytes() else {
-        return Err(error(format!(
+        return Err(postgis_error(format!(
             "Invalid ordinate specification. Need two letters from the set (x,y,z,m). Got '{names}'"
         )));
     };
     let axis = |letter: char| {
         "xyzm"
             .find(letter.to_ascii_lowercase())
-            .ok_or_else(|| error(format!("Invalid ordinate name '{letter}'. Expected x,y,z or m")))
+            .ok_or_else(|| postgis_error(format!("Invalid ordinate name '{letter}'. Expected x,y,z or m")))
     };
     let axes = [axis(first.into())?, axis(second.into())?];
     for (axis, is_there, name) in [(3, g.dims.has_m, "an M"), (2, g.dims.has_z, "a Z")] {
         if axes.contains(&axis) && !is_there {
-            return Err(error(format!("Geometry does not have {name} ordinate")));
+            return Err(postgis_error(format!("Geometry does not have {name} ordinate")));
         }
     }
     Ok(map_coords(g, |at| {

@@ -13,7 +13,7 @@ pub(crate) mod wkb;
 pub(crate) mod wkt;
 mod xml;
 
-use crate::calls::{argument, error, guard};
+use crate::calls::{argument, guard, postgis_error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::types::{self, with_valid_srid};
 use crate::{scalar, spatial};
@@ -161,7 +161,7 @@ fn crs_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String>> 
         return Ok(None);
     }
     let (authority, code) = spatial::authority_and_code(env, srid)?
-        .ok_or_else(|| error(format!("SRID {srid} unknown in spatial_ref_sys table")))?;
+        .ok_or_else(|| postgis_error(format!("SRID {srid} unknown in spatial_ref_sys table")))?;
     Ok(Some(if as_urn {
         format!("urn:ogc:def:crs:{authority}::{code}")
     } else {
@@ -173,7 +173,7 @@ fn crs_name(env: &dyn Env, srid: i32, as_urn: bool) -> PgResult<Option<String>> 
 fn check_supported_kinds(shape: &Shape, form: &str, also: &[Kind]) -> PgResult<()> {
     shape
         .find_unsupported_kind(also)
-        .map_or(Ok(()), |kind| Err(error(format!("a {} cannot be written as {form}", kind.name()))))
+        .map_or(Ok(()), |kind| Err(postgis_error(format!("a {} cannot be written as {form}", kind.name()))))
 }
 
 /// Whether a path ends at the X and Y where it starts. NaN compares equal to NaN.

@@ -1,7 +1,7 @@
 //! Tilings of the plane: map tiles, squares and hexagons.
 
 use crate::boxes::Bounds;
-use crate::calls::{argument, error};
+use crate::calls::{argument, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
@@ -38,7 +38,7 @@ pub(crate) fn define_objects(x: &mut ExtensionDefinition) {
 }
 
 fn tile_envelope(zoom: i32, x: i32, y: i32, world: StoredGeometry<'_>, margin: f64) -> PgResult<Geometry> {
-    let refuse = |reason: String| Err(error(format!("ST_TileEnvelope: {reason}")));
+    let refuse = |reason: String| Err(postgis_error(format!("ST_TileEnvelope: {reason}")));
     let Some(Bounds { min, max }) = world.bounds().filter(|b| b.min.x < b.max.x && b.min.y < b.max.y) else {
         return refuse("the bounds have no area".into());
     };
@@ -114,7 +114,7 @@ impl Tiling {
         self.cell(
             argument(args, 1)?,
             argument(args, 2)?,
-            origin.point().ok_or_else(|| error("the origin of a grid must be a point"))?,
+            origin.point().ok_or_else(|| postgis_error("the origin of a grid must be a point"))?,
             origin.srid,
         )
     }

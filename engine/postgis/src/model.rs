@@ -2,7 +2,7 @@
 //! surfaces and empty points.
 
 use crate::boxes::Bounds;
-use crate::calls::{count_steps, error, interruptible};
+use crate::calls::{count_steps, interruptible, postgis_error};
 use redoubt_error::{PgError, PgResult, code};
 
 /// The maximum nesting depth of collections. All parsers and the stored format enforce it, so other code can safely
@@ -416,7 +416,7 @@ pub(crate) fn check_same_srid(function: &str, a: (Kind, i32), b: (Kind, i32)) ->
         return Ok(());
     }
     let [a, b] = [a, b].map(|(kind, srid)| format!("({}, {srid})", kind.name()));
-    Err(error(format!("{function}: Operation on mixed SRID geometries {a} != {b}")))
+    Err(postgis_error(format!("{function}: Operation on mixed SRID geometries {a} != {b}")))
 }
 
 /// Returns the depth of the members of a collection that is at `depth`, or an error if that exceeds

@@ -59,14 +59,14 @@ fn reserve_vertex_memory(count: usize) -> PgResult<()> {
     memory::check_allocation(count.saturating_mul(WORKING_VERTEX_BYTES))
 }
 
-fn is_in_range(at: geo::Coord) -> bool {
+fn is_coordinate_in_range(at: geo::Coord) -> bool {
     at.x.abs() <= MAX_COORDINATE && at.y.abs() <= MAX_COORDINATE
 }
 
 fn check_coordinate_range<'a>(coords: impl IntoIterator<Item = &'a geo::Coord>) -> PgResult<()> {
-    if coords.into_iter().all(|at| is_in_range(*at)) {
+    if coords.into_iter().all(|at| is_coordinate_in_range(*at)) {
         return Ok(());
     }
-    Err(crate::calls::error("cannot compute with these coordinates")
+    Err(crate::calls::postgis_error("cannot compute with these coordinates")
         .detail(format!("X and Y must be between -{MAX_COORDINATE:e} and {MAX_COORDINATE:e}.")))
 }

@@ -12,7 +12,7 @@
 //! starts with its length in 4 bytes. Lengths and ordinates are little-endian.
 
 use crate::boxes::Bounds;
-use crate::calls::{count_steps, error, guard, interruptible};
+use crate::calls::{count_steps, guard, interruptible, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84_SRID, check_same_srid, member_depth};
 use redoubt_error::PgResult;
 use redoubt_extensions::calls::corrupt_value_error;
@@ -129,7 +129,7 @@ impl IntoDatum for Geometry {
 impl Geometry {
     fn encode(&self) -> PgResult<Datum> {
         if !(0..=MAX_SRID).contains(&self.srid) {
-            return Err(error(format!("SRID {} is not between 0 and {MAX_SRID}", self.srid)));
+            return Err(postgis_error(format!("SRID {} is not between 0 and {MAX_SRID}", self.srid)));
         }
         let (mut out, bounds) = (Vec::with_capacity(64), self.shape.bounds());
         out.extend(bounds.map_or(0, |bounds| sort_position(bounds, self.srid)).to_be_bytes());
@@ -226,7 +226,7 @@ fn put_shape(out: &mut Vec<u8>, shape: &Shape, dims: Dims, depth: usize) -> PgRe
             out.extend((members.len() as u32).to_le_bytes());
             return members.iter().try_for_each(|member| {
                 if !kind.can_contain(member.kind()) {
-                    return Err(error(format!(
+                    return Err(postgis_error(format!(
                         "a {} cannot have a {} as a member",
                         kind.name(),
                         member.kind().name()

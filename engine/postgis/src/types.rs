@@ -3,7 +3,7 @@
 pub(crate) mod boxes;
 mod modifier;
 
-use crate::calls::{error, guard, notice};
+use crate::calls::{guard, notice, postgis_error};
 use crate::formats::{Dialect, geojson, is_closed, wkb, wkt};
 use crate::model::{Coord, Dims, Geometry, Kind, MAX_SRID, Shape, WGS84_SRID};
 use crate::stored::{StoredGeometry, sort_position};
@@ -195,7 +195,7 @@ fn from_postgres_geometric(value: &Datum) -> PgResult<Geometry> {
 
 fn to_postgres_geometric(g: &Geometry, kind: Kind, name: &str) -> PgResult<Datum> {
     if g.kind() != kind {
-        return Err(error(format!("only a {} can be cast to {name}", kind.name())));
+        return Err(postgis_error(format!("only a {} can be cast to {name}", kind.name())));
     }
     let points = Vec::from_iter(g.shape.paths().take(1).flatten().map(|at| Point { x: at.x, y: at.y }));
     let native = match kind {

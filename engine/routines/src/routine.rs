@@ -11,7 +11,7 @@ mod search_path;
 pub mod sql;
 
 pub(crate) use cache::CallSignature;
-pub use cache::{MovedRoutines, RoutineState};
+pub use cache::{MovedRoutineState, RoutineState};
 pub use check::check_sql_body;
 pub use library_triggers::is_library_trigger;
 pub use procedure::{

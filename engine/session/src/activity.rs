@@ -145,7 +145,7 @@ impl Activity {
         let spent_us = (now_us - self.state_change_us).max(0).cast_unsigned();
         UsageCounter::SessionUs.record(spent_us);
         match self.state {
-            ActivityState::Active => UsageCounter::ActiveUs.record(spent_us),
+            ActivityState::Active => UsageCounter::StatementTimeUs.record(spent_us),
             ActivityState::Idle => {}
             _ => UsageCounter::IdleInTransactionUs.record(spent_us),
         }

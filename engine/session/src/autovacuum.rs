@@ -53,7 +53,8 @@ pub(crate) struct Autovacuum {
     round_count: AtomicU64,
     /// The autovacuum threshold settings that the launcher's last round used. `None` makes the next round examine all
     /// tables.
-    last_settings: Mutex<Option<([i64; THRESHOLD_SETTINGS.len()], [u64; SCALE_FACTOR_SETTINGS.len()])>>,
+    last_round_thresholds:
+        Mutex<Option<([i64; THRESHOLD_SETTINGS.len()], [u64; SCALE_FACTOR_SETTINGS.len()])>>,
     queue: Mutex<Queue>,
     /// The persisted table counters. Only set on the writer.
     saved_counters: Mutex<Option<SavedCounters>>,
@@ -89,7 +90,7 @@ impl Autovacuum {
 
     /// Makes the next round examine all tables.
     pub(crate) fn request_full_round(&self) {
-        *self.last_settings.lock() = None;
+        *self.last_round_thresholds.lock() = None;
     }
 
     /// Wakes the sleeping background threads and makes them exit.
@@ -180,7 +181,7 @@ fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
             SCALE_FACTOR_SETTINGS.map(|name| settings.real(name).to_bits()),
         )
     };
-    let has_other_settings = autovacuum.last_settings.lock().replace(settings) != Some(settings);
+    let has_other_settings = autovacuum.last_round_thresholds.lock().replace(settings) != Some(settings);
     let sweeps = autovacuum.round_count.fetch_add(1, Ordering::Relaxed).is_multiple_of(ROUNDS_PER_FULL_SCAN);
     let (touched, saved) = autovacuum.save_counters(shared);
     let tables = if sweeps || has_other_settings { shared.table_counters.tables() } else { touched };

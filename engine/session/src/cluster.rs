@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 pub use cpu::cpu_percent;
 pub use redoubt_functions::timestamp::now_us;
-pub use redoubt_statement::executor_choice::ReaderDirectory;
+pub use redoubt_statement::executor_choice::ReadReplicaDirectory;
 
 /// How often a session that waits for another instance checks for interrupts.
 const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);

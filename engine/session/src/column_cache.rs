@@ -55,7 +55,7 @@ fn refresh_table(instance: &Arc<Instance>, TableId { database, relation }: Table
         else {
             return Ok(());
         };
-        let heap = redoubt_exec::Relations::open(&scope, relation)?.heap;
+        let heap = redoubt_exec::SessionInterface::open(&scope, relation)?.heap;
         refresh_cached_columns(
             &heap,
             (&table.desc, &scope.env()),

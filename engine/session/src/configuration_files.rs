@@ -33,7 +33,7 @@ impl fmt::Display for LineLocation {
 #[derive(Clone, Debug, Default)]
 pub struct AccessRule {
     /// The connection type: `local`, `host` and so on.
-    pub kind: &'static str,
+    pub connection_type: &'static str,
     /// The databases that the rule applies to.
     pub databases: Vec<String>,
     /// The users that the rule applies to.
@@ -119,7 +119,7 @@ fn pg_hba_file_rules(
             ("rule_number", types::INT4, of(&|_| Datum::Int4(number))),
             ("file_name", types::TEXT, file_name(env, &place, Parameter::HbaFile)),
             ("line_number", types::INT4, Datum::Int4(place.line)),
-            ("type", types::TEXT, of(&|rule| Datum::text(rule.kind))),
+            ("type", types::TEXT, of(&|rule| Datum::text(rule.connection_type))),
             ("database", types::TEXT_ARRAY, of(&|rule| text_array(&rule.databases))),
             ("user_name", types::TEXT_ARRAY, of(&|rule| text_array(&rule.users))),
             ("address", types::TEXT, of(&|rule| text_or_null_datum(rule.address.as_ref()))),

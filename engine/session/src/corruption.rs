@@ -33,14 +33,14 @@ mod tests {
 
     #[test]
     fn only_errors_about_stored_data_are_observed() {
-        const DATABASE: Option<&str> = Some("observed");
+        const TEST_DATABASE: Option<&str> = Some("observed");
         static OBSERVED_MESSAGES: Mutex<Vec<String>> = Mutex::new(Vec::new());
         set_observer(|error, database| {
-            OBSERVED_MESSAGES.lock().extend((database == DATABASE).then(|| error.message().into()))
+            OBSERVED_MESSAGES.lock().extend((database == TEST_DATABASE).then(|| error.message().into()))
         });
-        report_if_corruption(&PgError::data_corrupted("row").context("in a function"), DATABASE);
-        report_if_corruption(&PgError::new(code::DATA_CORRUPTED, "raised"), DATABASE);
-        report_if_corruption(&PgError::index_corrupted("key"), DATABASE);
+        report_if_corruption(&PgError::data_corrupted("row").context("in a function"), TEST_DATABASE);
+        report_if_corruption(&PgError::new(code::DATA_CORRUPTED, "raised"), TEST_DATABASE);
+        report_if_corruption(&PgError::index_corrupted("key"), TEST_DATABASE);
         assert_eq!(*OBSERVED_MESSAGES.lock(), ["row", "key"]);
     }
 }

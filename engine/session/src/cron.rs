@@ -31,7 +31,7 @@ const RETRY_DELAY_US: i64 = 5_000_000;
 #[derive(Default)]
 pub(crate) struct Scheduler {
     state: Mutex<SchedulerState>,
-    changed: Condvar,
+    state_changed: Condvar,
 }
 
 #[derive(Default)]
@@ -52,7 +52,7 @@ struct SchedulerState {
 }
 
 impl SchedulerState {
-    fn schedule_read(&mut self, at_us: Option<i64>) {
+    fn schedule_job_table_read(&mut self, at_us: Option<i64>) {
         self.next_read_us = self.next_read_us.into_iter().chain(at_us).min();
     }
 
@@ -87,7 +87,7 @@ impl Instance {
         let instance = Arc::downgrade(self);
         let body = move || {
             while let Some(instance) = instance.upgrade().filter(|instance| !instance.is_stopping()) {
-                instance.tick();
+                instance.cron_tick();
             }
         };
         std::thread::Builder::new().name("cron".into()).stack_size(STACK_BYTES).spawn(body).map(drop)
@@ -102,7 +102,7 @@ impl Instance {
         if is_idle { state.next_read_us } else { Some(0) }
     }
 
-    fn tick(self: &Arc<Self>) {
+    fn cron_tick(self: &Arc<Self>) {
         let (txns, is_promoted) = (self.shared.engine.txns(), !self.settings().bool(Parameter::InHotStandby));
         let mut state = self.cron.state.lock();
         state.detect_clock_jump(now_us());
@@ -110,14 +110,14 @@ impl Instance {
         state.modifying_xids.retain(|xid| matches!(txns.xid_state(*xid), Ok(XidState::Running(_))));
         state.seen_reload_count = self.reload_count();
         if before != (state.modifying_xids.len(), state.seen_reload_count) {
-            state.schedule_read(Some(0));
+            state.schedule_job_table_read(Some(0));
         }
         let next_us = state.next_read_us.filter(|_| is_promoted);
         let wait_us = next_us
             .map_or(TICK_INTERVAL_US, |at_us| at_us.max(state.retry_not_before_us) - state.last_tick_us);
         if wait_us > 0 {
             self.cron
-                .changed
+                .state_changed
                 .wait_for(&mut state, Duration::from_micros(wait_us.min(TICK_INTERVAL_US).cast_unsigned()));
             return;
         }
@@ -128,7 +128,7 @@ impl Instance {
         let mut state = self.cron.state.lock();
         state.is_reading_jobs = false;
         match result {
-            Ok(next_us) => state.schedule_read(next_us),
+            Ok(next_us) => state.schedule_job_table_read(next_us),
             Err(error) => state.schedule_retry(&error),
         }
     }
@@ -186,9 +186,9 @@ impl Instance {
             state.running_jobs.remove(&id);
             match result {
                 Err(error) if !instance.is_stopping() => state.schedule_retry(&error),
-                _ => state.schedule_read(Some(0)),
+                _ => state.schedule_job_table_read(Some(0)),
             }
-            instance.cron.changed.notify_all();
+            instance.cron.state_changed.notify_all();
         };
         let mut state = self.cron.state.lock();
         let thread = std::thread::Builder::new().name("cron job".into()).stack_size(STACK_BYTES);

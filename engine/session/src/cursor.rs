@@ -107,8 +107,11 @@ impl Session {
         params: &redoubt_analyze::Params,
     ) -> PgResult<PlannedStatement> {
         let fraction = self.settings.real(Parameter::CursorTupleFraction);
-        let mut planned =
-            self.tx().plan_for_fraction(&DmlStatement::Select(declare.query.clone()), params, fraction)?;
+        let mut planned = self.tx().plan_for_row_fraction(
+            &DmlStatement::Select(declare.query.clone()),
+            params,
+            fraction,
+        )?;
         if declare.scroll == Some(true)
             && let Some(plan) = Arc::get_mut(&mut planned.plan)
             && !supports_backward_scan(plan, plan.root)
@@ -339,7 +342,7 @@ impl Session {
 
     /// Closes the cursors declared at savepoint depth `above` or deeper, when that part of the transaction is rolled
     /// back.
-    pub(crate) fn drop_cursors(&self, above: usize) {
+    pub(crate) fn drop_cursors_from_depth(&self, above: usize) {
         self.close_cursors(|cursor| cursor.snapshot.is_some() && cursor.savepoint_level >= above);
     }
 

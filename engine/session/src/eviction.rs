@@ -92,7 +92,7 @@ impl PreparedStatement {
             *self.has_evicted_plan.get_mut() = true;
         }
         if let Some(analysis) = &mut self.analysis {
-            analysis.evict();
+            analysis.evict_query_tree();
         }
         *self.formatted_columns.get_mut() = None;
         if self.dml.as_mut().is_some_and(|dml| dml.is_evictable && dml.tree.take().is_some()) {

@@ -113,7 +113,7 @@ impl Session {
             client.empty_query();
             return Ok(());
         };
-        let began = self.begin_counting();
+        let began = self.capture_baseline();
         let text = &*portal.prepared.text;
         self.tx().record_statement_text(text, statement.text_range.start);
         let is_limited = limit != ALL_ROWS && self.result_columns(&portal.prepared)?.is_some();
@@ -147,7 +147,7 @@ impl Session {
     }
 
     fn run_portal_plan(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
-        let began = self.begin_counting();
+        let began = self.capture_baseline();
         self.transaction_block.check_not_failed()?;
         self.transaction_block.begin_pipeline();
         self.tx().ensure_transaction()?;
@@ -157,7 +157,7 @@ impl Session {
             (PortalState::Bound, Some(bound_under)) if portal.definitions.is_none() => {
                 StatementScope::with_reused_snapshot(self.tx(), bound_under)?
             }
-            (PortalState::Bound, bound_under) => self.scope_after_other_statements(portal, bound_under)?,
+            (PortalState::Bound, bound_under) => self.scope_for_delayed_execute(portal, bound_under)?,
             (PortalState::Suspended, Some(snapshot)) => StatementScope::new(self.tx(), snapshot)?,
             _ => {
                 let planned = portal.planned.as_ref().ok_or_else(missing_plan_error)?;
@@ -183,7 +183,7 @@ impl Session {
         }
         if is_first && limit != ALL_ROWS {
             statement.move_to_subtransaction(portal.savepoint_level);
-            statement.complete_changes(&scope)?;
+            statement.run_changes_to_completion(&scope)?;
         }
         let rows = statement.send_rows(&scope, &portal.columns, limit, client)?;
         audit.finish(rows.max(statement.execution().rows_processed()));
@@ -207,7 +207,7 @@ impl Session {
     /// Returns the statement scope for a portal's first Execute when other statements have run since its Bind. A query
     /// keeps the snapshot from its Bind, unless those statements have altered its tables.
     #[cold]
-    fn scope_after_other_statements(
+    fn scope_for_delayed_execute(
         &self,
         portal: &mut Portal,
         bound_under: Option<redoubt_txn::Snapshot>,

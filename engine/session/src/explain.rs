@@ -8,8 +8,8 @@ use redoubt_commands::options::option_boolean;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io, types};
 use redoubt_plan::explain::{
-    ExplainContext, ExplainFormat, ExplainOptions, Measurements, PlanningMemory, Report, Serialization,
-    explain,
+    ExplainContext, ExplainFormat, ExplainOptions, ExplainReport, Measurements, PlanningMemory,
+    Serialization, explain,
 };
 use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DefElem, DmlStatement, Explain, StatementKind, UtilityStatement,
@@ -57,7 +57,7 @@ impl Session {
             }
             creates = Some(create);
         }
-        let plan = || self.explained_plan(&statement.statement.kind, bound, options.is_generic_plan);
+        let plan = || self.plan_to_explain(&statement.statement.kind, bound, options.is_generic_plan);
         let (mut planned, params) =
             if options.analyze { plan()? } else { self.tx().plan_without_running(plan)? };
         let memory = options.shows_memory.then(|| PlanningMemory::measure(&planned.plan));
@@ -94,7 +94,7 @@ impl Session {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
         let context = ExplainContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path };
-        let report = Report {
+        let report = ExplainReport {
             measurements: measured.as_ref(),
             pruned_nodes: &removed,
             planning_ms: Some(planning_ms),
@@ -114,7 +114,7 @@ impl Session {
     }
 
     /// Returns the plan of the explained statement, and the values of its parameters.
-    fn explained_plan(
+    fn plan_to_explain(
         &self,
         statement: &StatementKind,
         bound: BoundParams<'_>,
@@ -237,7 +237,7 @@ pub(crate) fn is_analyze(statement: &Explain) -> bool {
 
 /// Whether GENERIC_PLAN is set. If so, parameters such as `$1` belong to the explained statement rather than to
 /// EXPLAIN, and take no values.
-pub(crate) fn is_generic(statement: &Explain) -> bool {
+pub(crate) fn is_generic_plan(statement: &Explain) -> bool {
     parse_options(&statement.options).is_ok_and(|options| options.is_generic_plan)
 }
 

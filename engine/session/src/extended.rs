@@ -400,7 +400,7 @@ impl Session {
         let utility = match self.portals.get(name) {
             Some(portal) if portal.planned.is_some() => {
                 match portal.prepared.returns_rows() {
-                    true => client.repeated_row_description(&portal.columns),
+                    true => client.cacheable_row_description(&portal.columns),
                     false => client.no_data(),
                 }
                 return Ok(());
@@ -451,11 +451,11 @@ impl Session {
         text: &str,
         client: &mut dyn Client,
     ) -> PgResult<()> {
-        result.map_err(|error| self.fail_extended(error, text, client))
+        result.map_err(|error| self.fail_extended_command(error, text, client))
     }
 
     #[cold]
-    fn fail_extended(&mut self, error: PgError, text: &str, client: &mut dyn Client) -> PgError {
+    fn fail_extended_command(&mut self, error: PgError, text: &str, client: &mut dyn Client) -> PgError {
         self.stop_statement_timer();
         self.finish_command(Err(error.clone()), text, client).err().unwrap_or(error)
     }

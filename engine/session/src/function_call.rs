@@ -85,7 +85,7 @@ impl Session {
             Format::Binary => io::send(value, type_oid, &env, &mut bytes)?,
             Format::Text => {
                 io::output(value, type_oid, &env, &mut bytes)?;
-                self.client_encoding().encode_tail(&mut bytes, 0)?;
+                self.client_encoding().encode_tail_in_place(&mut bytes, 0)?;
             }
         }
         Ok(Some(bytes))

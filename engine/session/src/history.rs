@@ -16,7 +16,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::types::{INT4, INT8, OID, TEXT, TIMESTAMPTZ};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, timestamp};
 use redoubt_plan::Plan;
-use redoubt_plan::explain::{ExplainContext, ExplainOptions, NodeUsage, Report, explain};
+use redoubt_plan::explain::{ExplainContext, ExplainOptions, ExplainReport, NodeUsage, explain};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use rustc_hash::FxHashMap;
@@ -206,7 +206,7 @@ fn sampled_plan(
 /// Returns a plan's lines as EXPLAIN prints them, with constants redacted.
 fn plan_lines(env: &StatementEnv<'_>, plan: &Plan) -> PgResult<Vec<String>> {
     let context = ExplainContext { catalog: env.catalog, env, search_path: &env.scope.search_path };
-    let report = Report {
+    let report = ExplainReport {
         measurements: None,
         pruned_nodes: &[],
         planning_ms: None,

@@ -52,7 +52,7 @@ impl Session {
 
     /// Returns an interface for running a series of transactions, for a client's command or an internal one.
     pub(crate) fn transaction_steps(&mut self) -> impl TransactionSteps + '_ {
-        SessionSteps { session: self }
+        SessionTransactionSteps { session: self }
     }
 }
 
@@ -256,11 +256,11 @@ impl OtherSessions for Session {
     }
 }
 
-struct SessionSteps<'a> {
+struct SessionTransactionSteps<'a> {
     session: &'a mut Session,
 }
 
-impl TransactionSteps for SessionSteps<'_> {
+impl TransactionSteps for SessionTransactionSteps<'_> {
     fn tx(&self) -> Transaction<'_> {
         self.session.tx()
     }

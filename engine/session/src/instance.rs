@@ -170,7 +170,7 @@ impl Instance {
         redoubt_statement::executor_choice::configure_column_cache_file(&settings);
         redoubt_functions::text_search::set_directory(settings.text(Parameter::TsearchData));
         memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
-        engine.txns().set_change_log_limit(crate::replication::retention_bytes(&settings));
+        engine.txns().set_change_log_limit(crate::replication::max_slot_wal_keep_bytes(&settings));
         Arc::new(Instance {
             statement_statistics: crate::statement_statistics::create_if_preloaded(&settings),
             shared: SharedState::new(engine, catalog),
@@ -241,7 +241,7 @@ impl Instance {
         let mut adopted = (**settings).clone();
         let refused = adopted.apply_reload(new);
         self.settings_pending_restart.lock().clone_from(&refused);
-        self.shared.engine.txns().set_change_log_limit(crate::replication::retention_bytes(&adopted));
+        self.shared.engine.txns().set_change_log_limit(crate::replication::max_slot_wal_keep_bytes(&adopted));
         *settings = Arc::new(adopted);
         crate::log::files::apply_settings(&settings);
         self.reloaded_us.store(redoubt_functions::timestamp::now_us(), Ordering::Relaxed);
@@ -468,7 +468,7 @@ impl Instance {
     }
 
     /// Returns how many more clients may connect after this session, or `None` if it is a worker.
-    pub(crate) fn free_connections(&self, process_id: i32) -> Option<i64> {
+    pub(crate) fn free_connection_count(&self, process_id: i32) -> Option<i64> {
         let sessions = self.sessions.lock();
         sessions.get(&process_id).filter(|session| !session.is_worker)?;
         let clients = sessions.values().filter(|session| !session.is_worker).count();

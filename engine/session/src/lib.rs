@@ -65,7 +65,7 @@ pub use commit::DurabilityBarrier;
 pub use configuration_files::{AccessRule, ConfigurationFiles, FileSetting, InvalidLine, LineLocation};
 pub use function_call::FunctionCall;
 pub use instance::{Durability, Instance};
-pub use log::log_server_event;
+pub use log::copy_server_event_to_files;
 pub use login::LoginSecret;
 pub use notify::QueuePosition;
 pub use redoubt_buffer::{WaitEvent, blocking, set_blocking_hook};

@@ -9,7 +9,7 @@ mod statements;
 use crate::activity::{ActivityState, SharedActivity};
 use crate::instance::Instance;
 use crate::session::Session;
-use entry::{Client, LineNumbers, LogEntry, ProcessInfo};
+use entry::{LineNumbers, LogEntry, LoggedClient, ProcessInfo};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, Severity, code};
 use redoubt_functions::timestamp;
@@ -36,7 +36,7 @@ pub(crate) struct LogContext {
 }
 
 /// Copies one of the server's own events to the log files, if there are any.
-pub fn log_server_event(level: tracing::Level, message: impl FnOnce() -> String) {
+pub fn copy_server_event_to_files(level: tracing::Level, message: impl FnOnce() -> String) {
     static SERVER_LINE_NUMBERS: LineNumbers = LineNumbers::new();
     let Some((settings, started_us)) = files::settings_and_start_time() else { return };
     let report = match level {
@@ -124,7 +124,7 @@ impl LogContext {
                 (.., Some(_)) => "walsender",
                 _ => "client backend",
             };
-        let client = (!activity.is_background).then(|| Client {
+        let client = (!activity.is_background).then(|| LoggedClient {
             user: self.user.clone(),
             database: self.database.clone(),
             application: activity.application_name.clone(),
@@ -158,7 +158,7 @@ impl Instance {
             pid: logged_id.unwrap_or_else(|| self.allocate_process_id()),
             backend_type: "not initialized",
             started_us: timestamp::now_us(),
-            client: Some(Client {
+            client: Some(LoggedClient {
                 user: "".into(),
                 database: "".into(),
                 application: String::new(),

@@ -136,7 +136,7 @@ pub(crate) fn look_up_login(
 fn check_reserved_connections(instance: &Instance, txn: &Txn, role: Oid) -> PgResult<()> {
     const ROLE_PG_USE_RESERVED_CONNECTIONS: Oid = 4550;
     let free =
-        Parameter::ReservedConnections.exists().then(|| instance.free_connections(txn.backend().pid()));
+        Parameter::ReservedConnections.exists().then(|| instance.free_connection_count(txn.backend().pid()));
     let Some(free) = free.flatten() else { return Ok(()) };
     let [for_superusers, for_members] =
         [Parameter::SuperuserReservedConnections, Parameter::ReservedConnections]

@@ -49,7 +49,7 @@ pub(crate) struct Notifications {
 /// A transaction's LISTEN, UNLISTEN and NOTIFY actions, which take effect when it commits.
 #[derive(Default)]
 pub(crate) struct NotifyActions {
-    actions: Vec<Action>,
+    actions: Vec<NotifyAction>,
     /// The channel and payload of each NOTIFY action, for detecting duplicates.
     distinct_notifications: FxHashSet<(Arc<str>, Arc<str>)>,
     /// The number of actions at the time each savepoint was created.
@@ -57,7 +57,7 @@ pub(crate) struct NotifyActions {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Action {
+enum NotifyAction {
     Listen(Arc<str>),
     Unlisten(Arc<str>),
     UnlistenAll,
@@ -111,7 +111,7 @@ impl NotifyActions {
         }
         let notification = (Arc::from(channel), Arc::from(payload));
         if self.distinct_notifications.insert(notification.clone()) {
-            self.actions.push(Action::Notify(notification.0, notification.1));
+            self.actions.push(NotifyAction::Notify(notification.0, notification.1));
         }
         Ok(())
     }
@@ -119,7 +119,7 @@ impl NotifyActions {
     /// Drops the actions from index `length` on.
     fn truncate(&mut self, length: usize) {
         for action in self.actions.drain(length..) {
-            if let Action::Notify(channel, payload) = action {
+            if let NotifyAction::Notify(channel, payload) = action {
                 self.distinct_notifications.remove(&(channel, payload));
             }
         }
@@ -130,14 +130,15 @@ impl Session {
     /// Executes LISTEN, which takes effect at commit.
     pub(crate) fn listen(&self, channel: &str) -> PgResult<()> {
         self.tx().ensure_transaction()?;
-        self.notify_actions.borrow_mut().actions.push(Action::Listen(channel.into()));
+        self.notify_actions.borrow_mut().actions.push(NotifyAction::Listen(channel.into()));
         Ok(())
     }
 
     /// Executes UNLISTEN, which takes effect at commit. `None` means all channels.
     pub(crate) fn unlisten(&self, channel: Option<&str>) -> PgResult<()> {
         self.tx().ensure_transaction()?;
-        let action = channel.map_or(Action::UnlistenAll, |channel| Action::Unlisten(channel.into()));
+        let action =
+            channel.map_or(NotifyAction::UnlistenAll, |channel| NotifyAction::Unlisten(channel.into()));
         self.notify_actions.borrow_mut().actions.push(action);
         Ok(())
     }
@@ -188,7 +189,7 @@ impl Session {
         // Queue them one at a time, so that each payload is freed as it is copied, and listeners are not blocked for
         // the whole batch.
         for action in actions {
-            let Action::Notify(channel, payload) = action else { continue };
+            let NotifyAction::Notify(channel, payload) = action else { continue };
             let key = (self.info.database, channel);
             notifications.with_queue(|queue| queue.push(&key, process_id, &payload, commit));
             channels.insert(key);
@@ -203,15 +204,15 @@ impl Session {
 
     /// Applies the net effect of the LISTEN and UNLISTEN actions. A channel that is unlistened and then listened on
     /// again keeps its unread notifications.
-    fn apply_listen_actions(&self, actions: &[Action]) {
+    fn apply_listen_actions(&self, actions: &[NotifyAction]) {
         let (mut is_wanted, mut drops_others) = (BTreeMap::<&str, bool>::new(), false);
         for action in actions {
             match action {
-                Action::Listen(channel) | Action::Unlisten(channel) => {
-                    is_wanted.insert(channel, matches!(action, Action::Listen(_)));
+                NotifyAction::Listen(channel) | NotifyAction::Unlisten(channel) => {
+                    is_wanted.insert(channel, matches!(action, NotifyAction::Listen(_)));
                 }
-                Action::UnlistenAll => (is_wanted, drops_others) = (BTreeMap::new(), true),
-                Action::Notify(..) => {}
+                NotifyAction::UnlistenAll => (is_wanted, drops_others) = (BTreeMap::new(), true),
+                NotifyAction::Notify(..) => {}
             }
         }
         if is_wanted.is_empty() && !drops_others {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 fn plannable_statement(statement: &StatementKind) -> Option<DmlStatement> {
     let StatementKind::Utility(utility) = statement else { return statement.as_dml() };
     match &**utility {
-        UtilityStatement::Explain(explain) if !crate::explain::is_generic(explain) => {
+        UtilityStatement::Explain(explain) if !crate::explain::is_generic_plan(explain) => {
             plannable_statement(&explain.statement.kind)
         }
         UtilityStatement::DeclareCursor(declare) => Some(DmlStatement::Select(declare.query.clone())),
@@ -131,7 +131,7 @@ impl Session {
     ) -> PgResult<()> {
         self.transaction_block.begin_implicit();
         self.tx().ensure_transaction()?;
-        let began = self.begin_counting();
+        let began = self.capture_baseline();
         let rows = self.execute_cursor(name, limit, client)?;
         self.count_fetch(began, text, rows, rows != limit);
         self.tx().txn().advance_command()?;

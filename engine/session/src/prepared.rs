@@ -22,14 +22,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// A statement's parameter types and result columns.
-type Description = (Arc<[Oid]>, Arc<[OutputColumn]>);
+type StatementDescription = (Arc<[Oid]>, Arc<[OutputColumn]>);
 
 impl Session {
     pub(crate) fn describe_unplanned(
         &self,
         dml: &ast::DmlStatement,
         params: redoubt_analyze::Params,
-    ) -> PgResult<Description> {
+    ) -> PgResult<StatementDescription> {
         let (types, columns) = self.analyzed_columns(dml, params)?;
         let attrs =
             columns.iter().map(|(name, ty)| Attribute::new(name.clone(), ty.type_oid).with_typmod(ty.typmod));

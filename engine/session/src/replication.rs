@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 #[derive(Default)]
 pub(crate) struct ReplicationConnection {
     /// Whether a transaction is open only to keep a new slot's snapshot exported until the next command.
-    exports_snapshot: bool,
+    is_exporting_snapshot: bool,
 }
 
 /// Checks permissions and limits for a replication connection, if the startup packet requests one.
@@ -86,7 +86,7 @@ impl Session {
         if self
             .replication
             .as_mut()
-            .is_some_and(|connection| std::mem::take(&mut connection.exports_snapshot))
+            .is_some_and(|connection| std::mem::take(&mut connection.is_exporting_snapshot))
         {
             self.abort();
         }
@@ -123,7 +123,7 @@ impl Session {
                     .map(|()| "START_REPLICATION")
             }
         }?;
-        if !self.replication.as_ref().is_some_and(|connection| connection.exports_snapshot) {
+        if !self.replication.as_ref().is_some_and(|connection| connection.is_exporting_snapshot) {
             self.commit_implicit_transaction()?;
         }
         client.command_complete(tag);
@@ -204,7 +204,7 @@ impl Session {
             "export" => exported = Datum::text(txn.export_snapshot(snapshot, definition.database)?),
             _ => drop(snapshot),
         }
-        self.replication = Some(ReplicationConnection { exports_snapshot: !exported.is_null() });
+        self.replication = Some(ReplicationConnection { is_exporting_snapshot: !exported.is_null() });
         let columns = ["slot_name", "consistent_point", "snapshot_name", "output_plugin"].map(text_column);
         self.send_single_row(
             &columns,
@@ -219,13 +219,13 @@ impl Session {
             let message = "cannot create logical replication slot in transaction that has performed writes";
             return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
         }
-        slot.start(&self.info.backend, txn.command())
+        slot.start_at_log_end(&self.info.backend, txn.command())
     }
 
     fn reserve_slot(&self, definition: SlotDefinition) -> PgResult<AcquiredSlot> {
         self.check_may_decode()?;
         check_slot_name(&definition.name)?;
-        check_failover(&definition, definition.failover)?;
+        check_failover_allowed(&definition, definition.failover)?;
         decoding::plugin_named(&definition.plugin)?;
         self.txns().reserve_slot(
             definition,
@@ -245,7 +245,7 @@ impl Session {
                 _ => return Err(PgError::new(code::SYNTAX_ERROR, format!("unrecognized option: {name}"))),
             }
         }
-        check_failover(&slot.definition, failover)?;
+        check_failover_allowed(&slot.definition, failover)?;
         slot.set_failover(failover)
     }
 
@@ -297,11 +297,11 @@ impl Session {
 }
 
 /// Returns `max_slot_wal_keep_size` in bytes, or `None` if it is unlimited.
-pub(crate) fn retention_bytes(settings: &redoubt_statement::settings::Settings) -> Option<u64> {
+pub(crate) fn max_slot_wal_keep_bytes(settings: &redoubt_statement::settings::Settings) -> Option<u64> {
     u64::try_from(settings.int(Parameter::MaxSlotWalKeepSize)).ok().map(|megabytes| megabytes << 20)
 }
 
-fn check_failover(slot: &SlotDefinition, failover: bool) -> PgResult<()> {
+fn check_failover_allowed(slot: &SlotDefinition, failover: bool) -> PgResult<()> {
     if failover && slot.is_temporary {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,

@@ -14,7 +14,7 @@ use redoubt_statement::env::StatementEnv;
 use redoubt_statement::object_names::cannot_open_error;
 use redoubt_statement::open::LockedRelation;
 use redoubt_statement::settings::Parameter;
-use redoubt_txn::{LockMode, mark_time, mark_time_coarsely};
+use redoubt_txn::{LockMode, mark_time, mark_time_unless_recent};
 use redoubt_version::Behavior;
 use std::sync::{Arc, LazyLock};
 
@@ -200,9 +200,10 @@ fn pg_sequence_parameters(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[D
 }
 
 fn open_sequence(env: &StatementEnv<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
-    let relation = env.look_up_with_retry(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(|| {
-        PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"))
-    })?;
+    let relation =
+        env.look_up_or_retry_in_latest(|catalog| catalog.relation_by_oid(oid))?.ok_or_else(|| {
+            PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"))
+        })?;
     if relation.kind != 'S' {
         return Err(cannot_open_error(&relation.name, relation.kind, "is not a sequence"));
     }
@@ -260,14 +261,15 @@ fn update_sequence_row(
     };
     match kind {
         _ if sequence.persistence == 't' => {}
-        SequenceUpdate::Advance => mark_time_coarsely(session.txns().space())?,
+        SequenceUpdate::Advance => mark_time_unless_recent(session.txns().space())?,
         SequenceUpdate::Set => mark_time(session.txns().space())?,
     }
     let mut reservation = None;
     let changed = heap.modify_in_place(SEQUENCE_ROW_TID, MAX_ROW_BYTES, |old| {
         let old = SequenceRow::read(old)?;
         let new = make(old)?;
-        reservation = logged_ahead.reserve(entry, (kind == SequenceUpdate::Advance).then_some(old), new);
+        reservation =
+            logged_ahead.reservation_for_change(entry, (kind == SequenceUpdate::Advance).then_some(old), new);
         new.to_tuple().map(Some)
     })?;
     let mut lsn = changed.expect("the row is always written");

@@ -68,10 +68,10 @@ struct ListState {
 #[derive(Default)]
 struct Reservations {
     last_reservation_id: u64,
-    by_sequence: FxHashMap<RelNode, Reservation>,
+    by_sequence: FxHashMap<RelNode, ValueReservation>,
 }
 
-struct Reservation {
+struct ValueReservation {
     list_index: usize,
     id: u64,
     /// The LSN of a log record that reserves this range of sequence values.
@@ -119,14 +119,15 @@ impl PreloggedSequences {
         list.added_count += 1;
         let Reservations { last_reservation_id, by_sequence } = &mut *self.reservations.lock();
         *last_reservation_id += 1;
-        by_sequence.insert(sequence.node, Reservation { list_index, id: *last_reservation_id, lsn: None });
+        by_sequence
+            .insert(sequence.node, ValueReservation { list_index, id: *last_reservation_id, lsn: None });
         Ok(())
     }
 
     /// Returns the ID of the reservation (a range of values logged in advance) that a change to a sequence belongs to,
     /// or `None` if the sequence is not pre-logged. Called with the row's page latched. `taken_from` is the old row, or
     /// `None` if the new row was set explicitly.
-    pub(crate) fn reserve(
+    pub(crate) fn reservation_for_change(
         &self,
         sequence: ListedSequence,
         taken_from: Option<SequenceRow>,

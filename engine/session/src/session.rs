@@ -60,7 +60,7 @@ pub struct Session {
     pub(crate) space_freeing_xid: std::cell::Cell<Option<redoubt_txn::Xid>>,
     pub(crate) instance: Arc<Instance>,
     /// The parameters of the startup packet.
-    pub(crate) parameters: Vec<(String, String)>,
+    pub(crate) startup_parameters: Vec<(String, String)>,
     pub(crate) info: SessionInfo,
     pub(crate) state: StatementState,
     pub(crate) notify_actions: RefCell<crate::notify::NotifyActions>,
@@ -85,7 +85,7 @@ pub struct Session {
     /// The start and end of the running statement's planning, if that time has not been added to the statistics yet.
     pub(crate) planning_interval: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::Notices,
-    pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
+    pub(crate) sequences: RefCell<redoubt_commands::sequence::SessionSequences>,
     pub(crate) prelogging_candidate: RefCell<crate::sequence_prelogging::PreloggingCandidate>,
     pub(crate) unflushed_temp_commit_count: Cell<u8>,
     /// The full query text, if it is longer than the truncated copy in the activity row.
@@ -97,7 +97,7 @@ pub struct Session {
     pub(crate) statement_timer: Option<Timer>,
     pub(crate) transaction_timer: RefCell<Option<Timer>>,
     pub(crate) replication_origin: RefCell<Option<crate::replication_origins::SessionOrigin>>,
-    pub(crate) foreign_connections: redoubt_commands::postgres_fdw::Connections,
+    pub(crate) foreign_connections: redoubt_commands::postgres_fdw::RemoteConnections,
     pub(crate) replication: Option<crate::replication::ReplicationConnection>,
     /// Whether a client is waiting for responses. False for internal sessions, which receive no messages.
     pub(crate) has_client: bool,
@@ -174,7 +174,7 @@ impl Session {
         let activity = registration.activity.clone();
         let session = Session {
             instance: instance.clone(),
-            parameters: start.parameters,
+            startup_parameters: start.parameters,
             state: StatementState::new(&settings, registration.process_id),
             notify_actions: RefCell::default(),
             foreign_connections: Default::default(),

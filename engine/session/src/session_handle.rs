@@ -108,7 +108,7 @@ impl SessionHandle {
         let result = self
             .0
             .writes
-            .track_writes(|| self.0.memory.run_statement(|| self.0.wait_event.with_current_thread(heeded)));
+            .track_writes(|| self.0.memory.run_statement(|| self.0.wait_event.publish_waits_during(heeded)));
         self.0.recent_usage.lock().add_thread_delta(&before);
         result
     }
@@ -149,7 +149,7 @@ impl SessionHandle {
 
     /// If the statement is waiting for a lock or sleeping, aborts it to free its thread. Returns whether it was
     /// aborted.
-    pub fn reclaim_waiting_thread(&self) -> bool {
+    pub fn abort_if_waiting(&self) -> bool {
         self.0.interrupts.raise_if_waiting(Interrupt::OutOfThreads)
     }
 

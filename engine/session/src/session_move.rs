@@ -25,7 +25,7 @@ use redoubt_commands::sequence::UsedSequence;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_page::Lsn;
-use redoubt_routines::routine::MovedRoutines;
+use redoubt_routines::routine::MovedRoutineState;
 use redoubt_statement::block::BlockState;
 use redoubt_statement::session_move::MovedState;
 use redoubt_statement::settings::{MovedSettings, Parameter};
@@ -71,15 +71,15 @@ pub struct MovedSession {
 struct MovedDetails {
     settings: MovedSettings,
     state: MovedState,
-    routines: MovedRoutines,
+    routines: MovedRoutineState,
     activity: MovedActivity,
     log_lines: u64,
-    cached_values: Vec<CachedValues>,
+    cached_values: Vec<CachedSequenceValues>,
 }
 
 /// The values that a session has preallocated from a sequence with CACHE.
 #[derive(Serialize, Deserialize)]
-struct CachedValues {
+struct CachedSequenceValues {
     sequence: Oid,
     node: u32,
     last: i64,
@@ -166,7 +166,7 @@ impl Session {
         ) in used
         {
             sequences.extend(current_value.map(|current| (sequence, node, current)));
-            cached_values.push(CachedValues {
+            cached_values.push(CachedSequenceValues {
                 sequence,
                 node,
                 last: last_used_value,
@@ -177,7 +177,7 @@ impl Session {
         let (routines, log_lines) = (self.routines.export_for_move(), self.log_context.export_for_move());
         let channels = self.instance.notifications.channels(self.process_id());
         Ok(MovedSession {
-            login: MovedLogin::export_for_move(&self.info, &self.parameters),
+            login: MovedLogin::export_for_move(&self.info, &self.startup_parameters),
             cancel_key,
             settings: values,
             defaults: Vec::new(),
@@ -198,7 +198,7 @@ impl Session {
     fn check_may_move(&self) -> Result<(), &'static str> {
         let Session {
             // These fields are exported, to the extent defined by their own export methods.
-            parameters: _,
+            startup_parameters: _,
             info: _,
             state: _,
             registration: _,
@@ -322,7 +322,7 @@ impl Session {
         self.routines.restore_moved(routines);
         self.registration.activity.lock().restore_moved(activity);
         self.log_context.restore_line_number(log_lines);
-        for CachedValues { sequence, node, last, cached, increment } in cached_values {
+        for CachedSequenceValues { sequence, node, last, cached, increment } in cached_values {
             let known = self.sequences.get_mut().entry(sequence, RelNode(node));
             (known.last_used_value, known.last_reserved_value, known.increment) = (last, cached, increment);
         }

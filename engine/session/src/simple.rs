@@ -92,7 +92,7 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         let Err(error) = result else { return Ok(()) };
-        let error = self.with_hint_for_restore(error);
+        let error = self.with_collation_hint(error);
         redoubt_buffer::UsageCounter::Deadlocks
             .record((error.code() == redoubt_error::code::T_R_DEADLOCK_DETECTED).into());
         self.count_error(&error);
@@ -114,7 +114,7 @@ impl Session {
     /// Adds a hint about collation versions to errors that occur while a dump is being restored, because a dump does
     /// not record the sort order of its text. A restore session is recognized by two settings that pg_dump's script
     /// turns off.
-    fn with_hint_for_restore(&self, error: PgError) -> PgError {
+    fn with_collation_hint(&self, error: PgError) -> PgError {
         use redoubt_error::code::{CHECK_VIOLATION, INVALID_OBJECT_DEFINITION};
         let is_restore = !self.settings.bool(Parameter::CheckFunctionBodies)
             && !self.settings.bool(Parameter::RowSecurity);
@@ -133,7 +133,7 @@ impl Session {
             return Ok(());
         }
         self.start_statement_timer()?;
-        let began = self.begin_counting();
+        let began = self.capture_baseline();
         let known = self.transaction_statement_cache.get_mut().get_mut(text).cloned();
         if known.is_none()
             && let Some(tag) = self.run_from_cache(text, client)?
@@ -162,7 +162,7 @@ impl Session {
                 self.report_substatement(&text[statement.text_range.clone()]);
             }
             self.start_statement_timer()?;
-            let began = self.begin_counting();
+            let began = self.capture_baseline();
             let own = &text[statement.text_range.clone()];
             // The meaning of backslashes was fixed when the whole text was read, and a SET may have changed it since. A
             // hint comment may be outside the statement's own text.
@@ -253,7 +253,7 @@ impl Session {
             self.tx().audit_plan(&planned.plan, Some(self.audited_text(text)), BoundParams::default())?;
         let columns = &planned.columns;
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
-            client.repeated_row_description(columns);
+            client.cacheable_row_description(columns);
         }
         let tag = match planned.plan.rule_products.is_some() && columns.is_empty() {
             true => self.tx().run_rule_actions(scope, &planned.plan, params, client)?,

@@ -29,7 +29,7 @@ pub(crate) fn text_with_comments<'t>(text: &'t str, statements: &[Statement], in
 
 impl Session {
     /// Captures the time and usage counters, if the statement that starts now is tracked.
-    pub(crate) fn begin_counting(&self) -> StatementBaseline {
+    pub(crate) fn capture_baseline(&self) -> StatementBaseline {
         self.planning_interval.set(None);
         self.is_tracking(|level| level != "none").then(|| Box::new((Instant::now(), Usage::thread_totals())))
     }
@@ -117,21 +117,21 @@ impl Session {
             let planned_since = span.as_ref().map(|span| span.end.saturating_duration_since(began));
             let spent = StatementUsage {
                 execution_time: began.elapsed().saturating_sub(planned_since.unwrap_or_default()),
-                usage: Usage::thread_totals() - before,
+                io_usage: Usage::thread_totals() - before,
                 planning_time: span.map(|span| span.end - span.start),
             };
             self.count_execution(
                 text,
                 rows,
                 &spent,
-                if is_complete { ExecutionKind::Complete } else { ExecutionKind::Partial },
+                if is_complete { ExecutionKind::Complete } else { ExecutionKind::PartialFetch },
             );
         }
     }
 
     pub(crate) fn count_execution(&self, text: &str, rows: u64, spent: &StatementUsage, run: ExecutionKind) {
         let Some(statistics) = &self.instance.statement_statistics else { return };
-        let used = redoubt_exec::explain_usage(spent.usage);
+        let used = redoubt_exec::explain_usage(spent.io_usage);
         let run = StatementExecution {
             resource_usage: [
                 used.shared_hit_blocks,
@@ -140,7 +140,7 @@ impl Session {
                 used.temp_written_blocks,
                 used.wal_records,
                 used.wal_bytes,
-                spent.usage[redoubt_buffer::UsageCounter::BlockReadUs],
+                spent.io_usage[redoubt_buffer::UsageCounter::BlockReadUs],
             ],
             user: self.info.user_oid(),
             database: self.info.database,
@@ -150,7 +150,7 @@ impl Session {
                 .filter(|_| self.settings.bool(Parameter::PgStatStatementsTrackPlanning)))
             .map(|time| time.as_secs_f64() * 1000.0),
             rows: rows.cast_signed(),
-            is_complete: run != ExecutionKind::Partial,
+            is_complete: run != ExecutionKind::PartialFetch,
             is_top_level: run != ExecutionKind::Nested,
         };
         statistics.record(text, run, self.settings.bool(Parameter::PgStatStatementsTrackUtility));
@@ -163,7 +163,7 @@ pub(crate) enum ExecutionKind {
     /// A client's statement, or the last fetch from it.
     Complete,
     /// A fetch other than the last.
-    Partial,
+    PartialFetch,
     /// A statement inside a routine.
     Nested,
 }

@@ -46,13 +46,13 @@ pub(crate) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
 #[derive(Default)]
 pub(crate) struct Subscriptions {
     state: Mutex<LauncherState>,
-    changed: Condvar,
+    state_changed: Condvar,
 }
 
 #[derive(Default)]
 struct LauncherState {
     /// Whether a subscription exists or has existed, in which case DDL commits must wake the launcher.
-    is_in_use: bool,
+    has_had_subscription: bool,
     is_wakeup_pending: bool,
     is_stopping: bool,
     status_by_subscription: BTreeMap<Oid, SubscriptionStatus>,
@@ -97,15 +97,15 @@ impl Subscriptions {
     /// Wakes the launcher after a transaction that changed the catalogs has committed, or a worker has ended.
     pub(crate) fn wake_launcher(&self) {
         let mut state = self.state.lock();
-        if state.is_in_use {
+        if state.has_had_subscription {
             state.is_wakeup_pending = true;
-            self.changed.notify_all();
+            self.state_changed.notify_all();
         }
     }
 
     pub(crate) fn stop(&self) {
         self.state.lock().is_stopping = true;
-        self.changed.notify_all();
+        self.state_changed.notify_all();
     }
 
     fn with_status<T>(
@@ -120,7 +120,7 @@ impl Subscriptions {
     fn wait(&self, retry: Duration) -> bool {
         let mut state = self.state.lock();
         let patience = if state.status_by_subscription.is_empty() { Duration::MAX } else { retry };
-        self.changed.wait_while_for(
+        self.state_changed.wait_while_for(
             &mut state,
             |state| !state.is_wakeup_pending && !state.is_stopping,
             patience,
@@ -138,7 +138,8 @@ impl Instance {
     pub fn start_subscriptions(self: &Arc<Self>) -> std::io::Result<()> {
         let (shared, instance) = (self.subscriptions.clone(), Arc::downgrade(self));
         // A prepared transaction may create the first subscription when it commits.
-        shared.state.lock().is_in_use |= !self.shared.engine.txns().prepared_transactions().is_empty();
+        shared.state.lock().has_had_subscription |=
+            !self.shared.engine.txns().prepared_transactions().is_empty();
         let round = |instance: Arc<Instance>| {
             if let Err(error) = instance.launch_workers() {
                 tracing::warn!(error = error.message(), "workers of subscriptions could not be started");
@@ -152,7 +153,7 @@ impl Instance {
     /// Called before a statement creates, alters or drops a subscription. Clears its retry delay, and stops its worker
     /// if `stops_worker` is set.
     pub(crate) fn before_subscription_change(&self, subscription: Oid, stops_worker: bool) {
-        self.subscriptions.state.lock().is_in_use = true;
+        self.subscriptions.state.lock().has_had_subscription = true;
         let pid = self.subscriptions.with_status(subscription, |status| {
             status.restart_not_before = None;
             status.pid
@@ -175,7 +176,7 @@ impl Instance {
         let mut state = self.subscriptions.state.lock();
         state.status_by_subscription.retain(|oid, status| exists(*oid) || status.is_running);
         state.last_errors.retain(|oid, _| exists(*oid));
-        state.is_in_use |= !rows.is_empty();
+        state.has_had_subscription |= !rows.is_empty();
         for row in rows {
             let running = state.status_by_subscription.values().filter(|status| status.is_running).count();
             let status = state.status_by_subscription.entry(row.oid).or_default();

@@ -25,7 +25,7 @@ impl Session {
     /// transaction in `self.txn`.
     pub(crate) fn roll_back_transaction(&self, level: u32) {
         self.transaction_timer.take();
-        self.drop_cursors(0);
+        self.drop_cursors_from_depth(0);
         self.tx().abort_statements(0);
         self.large_objects.take();
         self.state.triggers.deferred_events.take();
@@ -70,7 +70,7 @@ impl TransactionControl for Session {
         self.foreign_connections.end_subtransaction_level(level, false);
         self.tx().publish_changes(level, false);
         self.state.triggers.deferred_events.borrow_mut().end_subtransaction(false);
-        self.drop_cursors(level);
+        self.drop_cursors_from_depth(level);
         self.tx().abort_statements(level);
         self.large_objects.borrow_mut().close_from_level(level);
         let mut actions = self.notify_actions.borrow_mut();

@@ -17,12 +17,12 @@ pub(crate) struct TimerService(Arc<SharedTimers>);
 
 #[derive(Default)]
 struct SharedTimers {
-    state: Mutex<State>,
+    state: Mutex<TimerState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct TimerState {
     /// The pending timers by deadline. The number distinguishes timers with the same deadline.
     pending_timers: BTreeMap<(Instant, u64), Box<dyn FnOnce() + Send>>,
     next_timer_id: u64,

@@ -58,7 +58,7 @@ impl Session {
             let message = format!("cannot PREPARE a transaction that has {what}");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        self.drop_cursors(0);
+        self.drop_cursors_from_depth(0);
         tx.check_statements_ended()?;
         let info = PreparedInfo {
             xid: tx.txn().xid()?,

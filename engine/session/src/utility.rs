@@ -383,7 +383,7 @@ impl Session {
             TransactionStatement::Release(name) => (ControlStatement::Release(name.as_str()), None),
             TransactionStatement::RollbackTo(name) => (ControlStatement::RollbackTo(name.as_str()), None),
             TransactionStatement::PrepareTransaction(gid)
-                if self.transaction_block.is_atomic() && !self.is_in_failed_block() =>
+                if self.transaction_block.is_client_transaction() && !self.is_in_failed_block() =>
             {
                 return self.prepare_transaction(gid);
             }
@@ -465,7 +465,7 @@ impl Session {
             }
             SetAction::ResetAll => self.reset_all_settings(),
             SetAction::Transaction(modes) => {
-                if !self.transaction_block.is_atomic() && self.state.call_depth.get() == 0 {
+                if !self.transaction_block.is_client_transaction() && self.state.call_depth.get() == 0 {
                     let message = "SET TRANSACTION can only be used in transaction blocks";
                     let warning =
                         PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);

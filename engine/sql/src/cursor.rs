@@ -201,7 +201,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Consumes a phrase if its first keyword is next. The remaining keywords are then required.
-    pub(crate) fn eat_phrase(&mut self, keywords: &[&str]) -> PgResult<bool> {
+    pub(crate) fn eat_first_expect_rest(&mut self, keywords: &[&str]) -> PgResult<bool> {
         if !self.at(keywords[0]) {
             return Ok(false);
         }

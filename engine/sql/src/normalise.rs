@@ -46,12 +46,12 @@ pub enum LiteralKind {
 /// The maximum number of literals extracted from a statement. Any further literals remain in its normalised text.
 const MAX_LITERALS: usize = u128::BITS as usize;
 /// The maximum length of a statement that is normalised for the plan cache. Longer statements are not worth caching.
-const MAX_TEXT_BYTES: usize = 64 * 1024;
+const MAX_CACHED_TEXT_BYTES: usize = 64 * 1024;
 
 /// Extracts the literals from a single SELECT, INSERT, UPDATE or DELETE. Returns `None` for any other text, and for a
 /// statement that already has `$n` parameters.
 pub fn normalise(text: &str) -> Option<NormalisedStatement> {
-    if text.len() > MAX_TEXT_BYTES {
+    if text.len() > MAX_CACHED_TEXT_BYTES {
         return None;
     }
     let lexed = lex(text);

@@ -33,7 +33,7 @@ enum ReplaceableLiterals {
     Numbers,
     /// Both numbers and strings may be replaced with parameters. Used where the context determines exactly one type for
     /// a string.
-    All,
+    NumbersAndStrings,
 }
 
 struct Parameterizer<'a> {
@@ -47,9 +47,8 @@ impl Parameterizer<'_> {
             DmlStatement::Select(query) => self.visit_query(query),
             DmlStatement::Insert(insert) => {
                 match &mut insert.source {
-                    Some(Query { body: QueryBody::Values { rows, .. }, .. }) => {
-                        self.visit_expr_list(rows.iter_mut().flatten(), ReplaceableLiterals::All)
-                    }
+                    Some(Query { body: QueryBody::Values { rows, .. }, .. }) => self
+                        .visit_expr_list(rows.iter_mut().flatten(), ReplaceableLiterals::NumbersAndStrings),
                     Some(query) => self.visit_query(query),
                     None => {}
                 }
@@ -71,7 +70,7 @@ impl Parameterizer<'_> {
 
     fn visit_assignments(&mut self, set: &mut [Assignment]) {
         for Assignment::Single { value, .. } | Assignment::Multiple { source: value, .. } in set {
-            self.visit_expr(value, ReplaceableLiterals::All);
+            self.visit_expr(value, ReplaceableLiterals::NumbersAndStrings);
         }
     }
 
@@ -149,11 +148,12 @@ impl Parameterizer<'_> {
 
     fn visit_expr(&mut self, expr: &mut Expr, mode: ReplaceableLiterals) {
         let numbers = mode.min(ReplaceableLiterals::Numbers);
-        let compared = if mode == ReplaceableLiterals::Nothing { mode } else { ReplaceableLiterals::All };
+        let compared =
+            if mode == ReplaceableLiterals::Nothing { mode } else { ReplaceableLiterals::NumbersAndStrings };
         match expr {
             Expr::Literal { value, pos } => {
                 let least = if matches!(value, Literal::String(_)) {
-                    ReplaceableLiterals::All
+                    ReplaceableLiterals::NumbersAndStrings
                 } else {
                     ReplaceableLiterals::Numbers
                 };

@@ -12,7 +12,7 @@ mod raise;
 mod statement;
 pub mod tree;
 
-pub use fragment::{distinct_names, parse_as_select};
+pub use fragment::{distinct_identifiers, parse_as_select};
 
 use crate::cursor::Cursor;
 use crate::lexer::lex_for_parser;

@@ -91,7 +91,7 @@ pub fn check_slot_name(name: &str) -> PgResult<()> {
 ///
 /// # Errors
 /// `22023` for an unrecognized value.
-pub fn origin_is_none(value: &str) -> PgResult<bool> {
+pub fn requests_local_changes_only(value: &str) -> PgResult<bool> {
     match &*value.to_ascii_lowercase() {
         "none" => Ok(true),
         "any" => Ok(false),
@@ -112,14 +112,14 @@ fn parse_identifier(c: &mut Cursor<'_>) -> PgResult<String> {
 
 /// Parses slot options: a parenthesized list, or the keyword syntax from before PostgreSQL 15.
 fn parse_slot_options(c: &mut Cursor<'_>) -> PgResult<Options> {
-    const LEGACY_OPTIONS: [(&str, &str, &str); 4] = [
+    const LEGACY_SLOT_OPTIONS: [(&str, &str, &str); 4] = [
         ("export_snapshot", "snapshot", "export"),
         ("noexport_snapshot", "snapshot", "nothing"),
         ("use_snapshot", "snapshot", "use"),
         ("two_phase", "two_phase", "true"),
     ];
     let mut all = parse_options(c)?;
-    while let Some((_, name, value)) = LEGACY_OPTIONS.iter().find(|(word, ..)| c.eat(word)) {
+    while let Some((_, name, value)) = LEGACY_SLOT_OPTIONS.iter().find(|(word, ..)| c.eat(word)) {
         all.push((name.to_string(), Some(value.to_string())));
     }
     Ok(all)

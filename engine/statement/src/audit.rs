@@ -50,10 +50,10 @@ impl AuditState {
 /// Identifies a running statement on the audit stack.
 #[derive(Clone, Copy, PartialEq)]
 #[must_use]
-pub struct FrameId(u64);
+pub struct AuditFrameId(u64);
 
 struct AuditFrame {
-    id: FrameId,
+    id: AuditFrameId,
     text: Arc<str>,
     parameters: Cow<'static, str>,
     substatement_id: Option<u64>,
@@ -94,7 +94,7 @@ impl AuditEntry {
 /// count of 0.
 #[derive(Default)]
 #[must_use]
-pub struct AuditedPlan<'s>(Option<Box<(Transaction<'s>, FrameId)>>);
+pub struct AuditedPlan<'s>(Option<Box<(Transaction<'s>, AuditFrameId)>>);
 
 impl AuditedPlan<'_> {
     /// Logs the pending audit entries, with the number of rows that the plan returned or changed.
@@ -156,7 +156,7 @@ impl<'s> Transaction<'s> {
         utility: &UtilityStatement,
         text: &str,
         bound: BoundParams<'_>,
-    ) -> Option<FrameId> {
+    ) -> Option<AuditFrameId> {
         (self.is_audited() && self.block.status_byte() != b'E')
             .then(|| self.push_utility_frame(utility, text, bound))
     }
@@ -164,7 +164,7 @@ impl<'s> Transaction<'s> {
     /// Ends the auditing of a utility statement. Logs the statement if it succeeded, unless an entry was already logged
     /// for each object that it affected.
     #[inline]
-    pub fn end_utility_audit<T>(self, frame: Option<FrameId>, result: &PgResult<T>) {
+    pub fn end_utility_audit<T>(self, frame: Option<AuditFrameId>, result: &PgResult<T>) {
         if let Some(id) = frame {
             self.pop_frame(id, result.is_ok().then_some(0));
         }
@@ -224,7 +224,12 @@ impl<'s> Transaction<'s> {
     }
 
     #[cold]
-    fn push_utility_frame(self, utility: &UtilityStatement, text: &str, bound: BoundParams<'_>) -> FrameId {
+    fn push_utility_frame(
+        self,
+        utility: &UtilityStatement,
+        text: &str,
+        bound: BoundParams<'_>,
+    ) -> AuditFrameId {
         let (class, tag) = (AuditClass::for_utility(utility), utility.command_tag());
         let text = redact_password(&tag, text);
         let mut frame = self.new_frame(Some(&*text).filter(|text| !text.is_empty()), bound);
@@ -289,7 +294,7 @@ impl<'s> Transaction<'s> {
         let text = text.map(Arc::from).or_else(|| Some(state.stack.last()?.text.clone()));
         state.frame_counter += 1;
         AuditFrame {
-            id: FrameId(state.frame_counter),
+            id: AuditFrameId(state.frame_counter),
             text: text.unwrap_or_else(|| self.host.client_query_text().into()),
             parameters,
             substatement_id: None,
@@ -323,7 +328,7 @@ impl<'s> Transaction<'s> {
     /// Removes a statement's frame from the audit stack and logs its pending audit entries with the row count `rows`.
     /// If `rows` is `None`, the entries are discarded instead.
     #[cold]
-    fn pop_frame(self, id: FrameId, rows: Option<u64>) {
+    fn pop_frame(self, id: AuditFrameId, rows: Option<u64>) {
         rows.into_iter().for_each(|rows| self.write_pending_entries(id, rows));
         let mut state = self.audit_state();
         if let Some(at) = state.stack.iter().rposition(|frame| frame.id == id) {
@@ -334,7 +339,7 @@ impl<'s> Transaction<'s> {
         }
     }
 
-    fn write_pending_entries(self, id: FrameId, rows: u64) {
+    fn write_pending_entries(self, id: AuditFrameId, rows: u64) {
         let pending = self
             .audit_state()
             .stack
@@ -344,7 +349,7 @@ impl<'s> Transaction<'s> {
         pending.iter().flatten().for_each(|entry| self.write_entry(id, entry, rows));
     }
 
-    fn write_entry(self, id: FrameId, entry: &AuditEntry, rows: u64) {
+    fn write_entry(self, id: AuditFrameId, entry: &AuditEntry, rows: u64) {
         if !entry.is_object_audit && !self.logs_class(entry.class) {
             return;
         }

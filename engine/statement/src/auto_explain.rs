@@ -5,7 +5,9 @@ use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
-use redoubt_plan::explain::{ExplainContext, ExplainFormat, ExplainOptions, NodeUsage, Report, explain};
+use redoubt_plan::explain::{
+    ExplainContext, ExplainFormat, ExplainOptions, ExplainReport, NodeUsage, explain,
+};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
@@ -81,7 +83,7 @@ impl StatementScope<'_> {
         } else {
             Vec::new()
         };
-        let report = Report {
+        let report = ExplainReport {
             measurements: measured.as_ref(),
             pruned_nodes: &[],
             planning_ms: None,

@@ -132,7 +132,7 @@ impl TransactionBlock {
     }
 
     /// Whether the client grouped statements into one transaction, with BEGIN or by sending them in one message.
-    pub fn is_atomic(&self) -> bool {
+    pub fn is_client_transaction(&self) -> bool {
         self.state != BlockState::Idle && !(self.state == BlockState::Implicit && self.is_pipeline)
     }
 
@@ -196,8 +196,8 @@ impl TransactionBlock {
             ControlStatement::Begin { is_start_transaction } => {
                 self.begin(if is_start_transaction { "START TRANSACTION" } else { "BEGIN" })
             }
-            ControlStatement::Commit { chain } => self.end(true, chain),
-            ControlStatement::Rollback { chain } => self.end(false, chain),
+            ControlStatement::Commit { chain } => self.end_block(true, chain),
+            ControlStatement::Rollback { chain } => self.end_block(false, chain),
             ControlStatement::Savepoint(name) => {
                 self.check_not_failed()?;
                 self.require_block("SAVEPOINT")?;
@@ -234,7 +234,7 @@ impl TransactionBlock {
         Ok(outcome_without_warning(TransactionAction::Start, tag))
     }
 
-    fn end(&mut self, commit: bool, chain: bool) -> PgResult<ControlOutcome> {
+    fn end_block(&mut self, commit: bool, chain: bool) -> PgResult<ControlOutcome> {
         let tag = if commit { "COMMIT" } else { "ROLLBACK" };
         let in_block = matches!(self.state, BlockState::InProgress | BlockState::Failed);
         if chain && !in_block {
@@ -375,9 +375,9 @@ mod tests {
             &["begin", "savepoint a", "savepoint b", "savepoint a", "to b", "release a", "to b", "release x"],
             &[
                 "BEGIN Start T",
-                "SAVEPOINT Push(1) T",
-                "SAVEPOINT Push(2) T",
-                "SAVEPOINT Push(3) T",
+                "SAVEPOINT StartSubtransaction(1) T",
+                "SAVEPOINT StartSubtransaction(2) T",
+                "SAVEPOINT StartSubtransaction(3) T",
                 "ROLLBACK RollbackTo(2) T",
                 "RELEASE Release(1) T",
                 "3B001 savepoint \"b\" does not exist",
@@ -388,7 +388,7 @@ mod tests {
             &["begin", "savepoint a", "error", "savepoint b", "release a", "to a", "commit"],
             &[
                 "BEGIN Start T",
-                "SAVEPOINT Push(1) T",
+                "SAVEPOINT StartSubtransaction(1) T",
                 "25P02 current transaction is aborted, commands ignored until end of transaction block",
                 "25P02 current transaction is aborted, commands ignored until end of transaction block",
                 "ROLLBACK RollbackTo(1) T",

@@ -49,7 +49,7 @@ struct AnalyzedStatement {
     param_types: Vec<Oid>,
     /// The parameters that the statement was analyzed with, or `None` if the analysis cannot be repeated.
     params: Option<Params>,
-    formats: Arc<FormatSettings>,
+    format_settings: Arc<FormatSettings>,
     /// The time at which a relative constant such as `'now'` was evaluated, if the statement has one.
     constants_evaluated_at_us: Option<i64>,
 }
@@ -119,7 +119,7 @@ impl CachedAnalysis {
     }
 
     /// Drops the cached query tree, if analyzing the statement again would rebuild it identically.
-    pub fn evict(&mut self) {
+    pub fn evict_query_tree(&mut self) {
         let Some(kept) = self.last_analysis.get_mut().as_mut().and_then(Arc::get_mut) else { return };
         if kept.params.is_some() && kept.query.take().is_some() {
             kept.catalog_dependencies.iter_mut().for_each(Dependencies::intern);
@@ -129,11 +129,13 @@ impl CachedAnalysis {
     /// Returns the time and settings under which the statement's constants, such as `'now'`, were last evaluated, so
     /// that another instance can reproduce them when the session moves there. Returns `None` if a new analysis under
     /// the `current` formats would give the constants the same values.
-    pub fn export_for_move(&self, current: &FormatSettings) -> Option<ConstantEvaluationSettings> {
+    pub fn constant_settings_for_move(&self, current: &FormatSettings) -> Option<ConstantEvaluationSettings> {
         let CachedAnalysis { last_analysis, formats_before_move } = self;
         let last = last_analysis.lock().clone();
         let context = match &last {
-            Some(kept) => ConstantEvaluationSettings::new(&kept.formats, kept.constants_evaluated_at_us),
+            Some(kept) => {
+                ConstantEvaluationSettings::new(&kept.format_settings, kept.constants_evaluated_at_us)
+            }
             None => ConstantEvaluationSettings::new(formats_before_move.as_ref()?, None),
         };
         let serves_all_roles = last.is_some_and(|kept| !kept.is_role_specific.load(Ordering::Relaxed));
@@ -219,7 +221,7 @@ impl CachedAnalysis {
         &self,
         scope: &StatementScope<'_>,
         env: &StatementEnv<'_>,
-        formats: Arc<FormatSettings>,
+        format_settings: Arc<FormatSettings>,
         statement: &DmlStatement,
         params: &Params,
     ) -> PgResult<Arc<AnalyzedStatement>> {
@@ -241,7 +243,7 @@ impl CachedAnalysis {
             query: Box::new(query).into(),
             param_types: found.types().to_vec(),
             params: is_repeatable.then(|| params.clone()),
-            formats,
+            format_settings,
             constants_evaluated_at_us: is_dated.then(|| scope.tx.session_info.transaction_timestamp_us.get()),
         };
         Ok(self.last_analysis.lock().insert(Arc::new(analyzed)).clone())
@@ -267,7 +269,7 @@ impl AnalyzedStatement {
             return Ok(query);
         }
         let params = self.params.clone().expect("only what can be repeated is evicted");
-        let env = StatementEnv { formats: Some(self.formats.clone()), ..scope.env() };
+        let env = StatementEnv { formats: Some(self.format_settings.clone()), ..scope.env() };
         // USAGE is checked only for lookups that use the scope's own search path object. This is a copy, so the check
         // is skipped.
         let context =

@@ -49,7 +49,7 @@ impl StatementScope<'_> {
         new: Option<&[Datum]>,
     ) -> PgResult<()> {
         if let (Some(old), Some(new)) = (old, new)
-            && !self.is_valid_update(catalog, old, new)?
+            && !self.is_valid_catalog_update(catalog, old, new)?
         {
             let message = format!("new row is not valid for system catalog \"{}\"", catalog.name);
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
@@ -57,7 +57,12 @@ impl StatementScope<'_> {
         old.into_iter().chain(new).try_for_each(|row| self.store().invalidate(catalog, row))
     }
 
-    fn is_valid_update(&self, catalog: &SystemCatalog, old: &[Datum], new: &[Datum]) -> PgResult<bool> {
+    fn is_valid_catalog_update(
+        &self,
+        catalog: &SystemCatalog,
+        old: &[Datum],
+        new: &[Datum],
+    ) -> PgResult<bool> {
         Ok(match catalog.name {
             "pg_cast" => "eai".contains(PgCast::from_datums(new)?.castcontext),
             "pg_database" => PgDatabase::from_datums(new).is_ok(),

@@ -45,7 +45,7 @@ struct EncodedDescription {
 impl StatementScope<'_> {
     /// Logs a row that has just been inserted, updated or deleted.
     pub fn log_row(&self, table: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()> {
-        let Some(described) = self.tx.log_description(table)? else { return Ok(()) };
+        let Some(described) = self.tx.log_table_description(table)? else { return Ok(()) };
         let values = |row: &[Datum], only_key: bool| -> PgResult<Vec<Datum>> {
             let value = |(column, at): (&Column, &usize)| match &row[*at] {
                 _ if only_key && !column.is_key => Ok(Datum::Null),
@@ -74,7 +74,7 @@ impl StatementScope<'_> {
     /// Whether a table's changed rows must be passed to [`Self::log_row`]. The transaction must already have written
     /// something.
     pub fn should_log_rows(&self, table: Oid) -> PgResult<bool> {
-        Ok(self.tx.log_description(table)?.is_some())
+        Ok(self.tx.log_table_description(table)?.is_some())
     }
 
     fn build_description(
@@ -88,7 +88,7 @@ impl StatementScope<'_> {
         if !is_logged {
             return Ok(None);
         }
-        let table = self.describe_table(&relation)?;
+        let table = self.describe_table_for_log(&relation)?;
         let mut description = Description { tables: vec![table.clone()], publications: Vec::new() };
         for row in catalog.publications()?.iter().filter(|row| row.pubviaroot || relation.kind != 'p') {
             let Some(shown) = catalog.published_target_table(row, &relation)? else { continue };
@@ -117,7 +117,7 @@ impl StatementScope<'_> {
                 columns: columns.map(|attnums| attnums.into_iter().map(name).collect()),
             });
             if description.tables.iter().all(|known| known.oid != shown.oid) {
-                description.tables.push(self.describe_table(&shown)?);
+                description.tables.push(self.describe_table_for_log(&shown)?);
             }
         }
         // The topmost ancestor comes last, because it takes precedence when a client requests several publications.
@@ -136,7 +136,7 @@ impl StatementScope<'_> {
         Ok(Some(EncodedDescription { bytes, table, column_positions }))
     }
 
-    fn describe_table(&self, table: &Relation) -> PgResult<Table> {
+    fn describe_table_for_log(&self, table: &Relation) -> PgResult<Table> {
         let (catalog, key, identity) =
             (self.catalog(), self.replica_identity_columns(table)?, table.class.relreplident as u8);
         let schema = |oid| {
@@ -177,7 +177,7 @@ impl Transaction<'_> {
     pub fn log_truncation(self, emptied: &[Arc<Relation>], cascades: bool, restarts: bool) -> PgResult<()> {
         let mut tables = Vec::new();
         for table in emptied {
-            tables.extend(self.log_description(table.oid)?.map(|_| table.oid));
+            tables.extend(self.log_table_description(table.oid)?.map(|_| table.oid));
         }
         if tables.is_empty() {
             return Ok(());
@@ -218,7 +218,7 @@ impl Transaction<'_> {
             return Ok(change.into());
         }
         let mut bytes = Vec::new();
-        kind::ORIGIN.write(&mut bytes)?;
+        kind::REPLICATION_ORIGIN.write(&mut bytes)?;
         origin.write(&mut bytes)?;
         bytes.extend_from_slice(change);
         Ok(bytes.into())
@@ -226,7 +226,7 @@ impl Transaction<'_> {
 
     /// Ensures that the transaction has logged the table's description, and returns it. Returns `None` if the table's
     /// changes are not logged.
-    fn log_description(self, table: Oid) -> PgResult<Option<Arc<EncodedDescription>>> {
+    fn log_table_description(self, table: Oid) -> PgResult<Option<Arc<EncodedDescription>>> {
         let txn = self.txn();
         let Some(top) = txn.top_xid().filter(|_| txn.logs_changes()) else { return Ok(None) };
         let known = &mut *self.state.table_descriptions.borrow_mut();

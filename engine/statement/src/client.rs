@@ -59,7 +59,7 @@ pub trait Client {
     fn row_description(&mut self, columns: &[OutputColumn]);
     /// Like [`Client::row_description`], for the columns of a plan or prepared statement, which are likely to be sent
     /// again.
-    fn repeated_row_description(&mut self, columns: &std::sync::Arc<[OutputColumn]>) {
+    fn cacheable_row_description(&mut self, columns: &std::sync::Arc<[OutputColumn]>) {
         self.row_description(columns);
     }
     /// Sends one row. Fails if a type's output function fails or the connection is lost.

@@ -22,7 +22,7 @@ pub(crate) const NO_ROLE_VALUE: &str = "none";
 #[derive(Clone, Copy, Debug)]
 struct ResolvedRole {
     oid: Oid,
-    superuser: bool,
+    is_superuser: bool,
 }
 
 /// A cache, keyed by name, of the roles that the session has switched to.
@@ -140,7 +140,7 @@ impl Transaction<'_> {
         let row = row.ok_or_else(|| {
             PgError::new(code::INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"))
         })?;
-        Ok(ResolvedRole { oid: row.oid, superuser: row.rolsuper })
+        Ok(ResolvedRole { oid: row.oid, is_superuser: row.rolsuper })
     }
 
     /// Updates the session user and the current user to match the settings `session_authorization` and `role`, after
@@ -163,7 +163,7 @@ impl Transaction<'_> {
         };
         let login = ResolvedRole {
             oid: self.session_info.login_oid,
-            superuser: self.session_info.is_login_superuser,
+            is_superuser: self.session_info.is_login_superuser,
         };
         let chosen = |name: &str| roles.by_name.get(name).copied();
         let user = chosen(&session_user).unwrap_or(login);
@@ -175,9 +175,9 @@ impl Transaction<'_> {
             session_user_oid: user.oid,
             current_user: current_user.into(),
             user_oid: current.oid,
-            superuser: current.superuser,
+            is_superuser: current.is_superuser,
         });
-        self.settings.set_internal(Parameter::IsSuperuser, if current.superuser { "on" } else { "off" });
+        self.settings.set_internal(Parameter::IsSuperuser, if current.is_superuser { "on" } else { "off" });
         roles.applied_settings = Some((session_user, role));
         roles.current_user_oid = Some(current.oid);
     }
@@ -189,10 +189,10 @@ impl Transaction<'_> {
         }
         let scope = StatementScope::current(self)?;
         let name = self.role_name(&scope, user)?;
-        let superuser = scope.catalog().is_superuser(user)?;
+        let is_superuser = scope.catalog().is_superuser(user)?;
         drop(scope);
         let before = self.session_info.users.borrow().clone();
-        let other = Users { user_oid: user, current_user: name, superuser, ..before.clone() };
+        let other = Users { user_oid: user, current_user: name, is_superuser, ..before.clone() };
         self.session_info.users.replace(other);
         let result = f();
         self.session_info.users.replace(before);
@@ -218,7 +218,7 @@ impl Transaction<'_> {
         let scope = StatementScope::current(self)?;
         let superuser = scope.catalog().is_superuser(self.session_info.user_oid())?;
         drop(scope);
-        self.session_info.users.borrow_mut().superuser = superuser;
+        self.session_info.users.borrow_mut().is_superuser = superuser;
         Ok(())
     }
 

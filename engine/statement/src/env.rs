@@ -9,7 +9,7 @@ use redoubt_analyze::query::Query;
 use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgExtension;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::collation::{self, Collation};
 use redoubt_functions::extension::StatementCache;
 use redoubt_functions::random::Prng;
@@ -39,7 +39,7 @@ pub struct StatementEnv<'a> {
     /// Format settings that override the session's, such as the fixed ones used for text stored in the catalogs.
     pub formats: Option<Arc<FormatSettings>>,
     /// The generator behind `random()`.
-    pub random: &'a RefCell<Prng>,
+    pub random_generator: &'a RefCell<Prng>,
 }
 
 impl StatementEnv<'_> {
@@ -55,9 +55,9 @@ impl StatementEnv<'_> {
     }
 
     /// Calls `run` with the current search path, which reflects any `set_config` call earlier in the same statement.
-    fn with_current_path<T>(&self, run: impl FnOnce(&StatementEnv<'_>) -> PgResult<T>) -> PgResult<T> {
+    fn with_current_search_path<T>(&self, run: impl FnOnce(&StatementEnv<'_>) -> PgResult<T>) -> PgResult<T> {
         if std::ptr::eq(self.search_path, &*self.scope.search_path)
-            && let Some(scope) = self.scope.with_changed_path()?
+            && let Some(scope) = self.scope.with_updated_search_path()?
         {
             return run(&StatementEnv {
                 scope: &scope,
@@ -72,7 +72,7 @@ impl StatementEnv<'_> {
     /// Looks up an object that a value refers to, retrying with the latest catalogs if it is not found. The value may
     /// be newer than the statement's catalogs: it can come from a row that the statement waited for, or from a volatile
     /// function.
-    pub fn look_up_with_retry<T>(
+    pub fn look_up_or_retry_in_latest<T>(
         &self,
         look_up: impl Fn(CatalogView<'_>) -> PgResult<Option<T>>,
     ) -> PgResult<Option<T>> {
@@ -105,7 +105,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn type_info(&self, oid: Oid) -> PgResult<Option<TypeRef>> {
-        self.look_up_with_retry(|catalog| catalog.type_info(oid))
+        self.look_up_or_retry_in_latest(|catalog| catalog.type_info(oid))
     }
 
     fn collation(&self, oid: Oid) -> PgResult<Collation> {
@@ -128,12 +128,12 @@ impl Env for StatementEnv<'_> {
     }
 
     fn range_type(&self, oid: Oid) -> PgResult<Option<RangeType>> {
-        self.look_up_with_retry(|catalog| catalog.range_type(oid))
+        self.look_up_or_retry_in_latest(|catalog| catalog.range_type(oid))
     }
 
     fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
-        let found = self.look_up_with_retry(|catalog| catalog.enum_by_label(type_oid, label))?;
-        if found.as_ref().is_some_and(|member| self.tx.catalog.is_new_label(member.oid)) {
+        let found = self.look_up_or_retry_in_latest(|catalog| catalog.enum_by_label(type_oid, label))?;
+        if found.as_ref().is_some_and(|member| self.tx.catalog.is_new_enum_label(member.oid)) {
             let message =
                 format!("unsafe use of new value \"{label}\" of enum type {}", self.type_name(type_oid, -1)?);
             return Err(PgError::new(code::UNSAFE_NEW_ENUM_VALUE_USAGE, message)
@@ -143,7 +143,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {
-        self.look_up_with_retry(|catalog| catalog.enum_label(member))
+        self.look_up_or_retry_in_latest(|catalog| catalog.enum_label(member))
     }
 
     fn enum_members(&self, type_oid: Oid) -> PgResult<Vec<EnumValue>> {
@@ -164,10 +164,10 @@ impl Env for StatementEnv<'_> {
             self.tx.state.has_read_session_state.set(true);
             self.scope.check_schema_usage(schema)?;
         }
-        self.with_current_path(|env| {
-            env.look_up_with_retry(|catalog| catalog.resolve_reg_name(kind, text, env.search_path))
+        self.with_current_search_path(|env| {
+            env.look_up_or_retry_in_latest(|catalog| catalog.resolve_reg_name(kind, text, env.search_path))
         })
-        .map_err(|error| if kind == RegKind::Type { with_parser_error(error, text) } else { error })
+        .map_err(|error| if kind == RegKind::Type { prefer_parser_error(error, text) } else { error })
     }
 
     fn reg_not_found_error(&self, kind: RegKind, text: &str) -> PgError {
@@ -175,8 +175,8 @@ impl Env for StatementEnv<'_> {
     }
 
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
-        self.with_current_path(|env| {
-            env.look_up_with_retry(|catalog| catalog.format_reg_name(kind, oid, env.search_path))
+        self.with_current_search_path(|env| {
+            env.look_up_or_retry_in_latest(|catalog| catalog.format_reg_name(kind, oid, env.search_path))
         })
     }
 
@@ -185,7 +185,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn format_type(&self, oid: Oid, typmod: Option<i32>) -> PgResult<String> {
-        self.with_current_path(|env| env.catalog.format_type(oid, typmod, env.search_path))
+        self.with_current_search_path(|env| env.catalog.format_type(oid, typmod, env.search_path))
     }
 
     fn check_schema_usage(&self, schema: Oid, path: &[Oid]) -> PgResult<()> {
@@ -249,7 +249,7 @@ impl Env for StatementEnv<'_> {
     }
 
     fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {
-        draw(&mut self.random.borrow_mut());
+        draw(&mut self.random_generator.borrow_mut());
     }
 
     fn check_interrupts(&self) -> PgResult<()> {
@@ -275,7 +275,7 @@ impl Env for StatementEnv<'_> {
         args: &[Datum],
     ) -> PgResult<Datum> {
         match function.downcast_ref::<SessionFn>() {
-            Some(function) => self.with_current_path(|env| function(env, context, args)),
+            Some(function) => self.with_current_search_path(|env| function(env, context, args)),
             None => Err(PgError::internal("a function of another crate was called through the session")),
         }
     }
@@ -287,7 +287,7 @@ impl Env for StatementEnv<'_> {
         args: &[Datum],
     ) -> PgResult<Rows> {
         match function.downcast_ref::<SessionSetFn>() {
-            Some(function) => self.with_current_path(|env| function(env, context, args)),
+            Some(function) => self.with_current_search_path(|env| function(env, context, args)),
             None => Err(PgError::internal("a function of another crate was called through the session")),
         }
     }
@@ -301,7 +301,7 @@ pub type SessionSetFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgR
 
 /// Replaces the catalog's generic error for a malformed type name with the SQL parser's error, which says where the
 /// problem is.
-fn with_parser_error(error: PgError, name: &str) -> PgError {
+fn prefer_parser_error(error: PgError, name: &str) -> PgError {
     if error.code() != code::SYNTAX_ERROR || name.trim().is_empty() {
         return error;
     }

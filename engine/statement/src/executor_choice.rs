@@ -4,8 +4,9 @@ use crate::session_info::SharedState;
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_columnar::{
-    DataFusionExecutor, DistributionOptions, INDEX_COST_FACTOR, Peers, RescanCosts, cached_index_savings,
-    offload_all, offload_subtrees, runs_subqueries_once, total_cost, uses_indexes, with_base_types,
+    DataFusionExecutor, DistributionOptions, INDEX_COST_FACTOR, PeerConnections, RescanCosts,
+    index_savings_if_cached, offload_all, offload_subtrees, runs_subqueries_once, total_cost, uses_indexes,
+    with_base_types,
 };
 use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::Env;
@@ -16,7 +17,7 @@ use redoubt_plan::{DISABLE_COST, Plan};
 use std::sync::Arc;
 
 pub use redoubt_columnar::{
-    ReaderDirectory, cached_tables, prewarm, recently_scanned_tables, refresh_cached_columns,
+    ReadReplicaDirectory, cached_tables, prewarm, recently_scanned_tables, refresh_cached_columns,
 };
 
 /// The source of a statement that is being planned.
@@ -50,13 +51,15 @@ impl SharedState {
     /// Enables distributing the work of a query among the cluster's readers, by initializing [`SharedState::peers`].
     pub fn enable_distributed_queries(
         &self,
-        readers: Arc<dyn ReaderDirectory>,
+        readers: Arc<dyn ReadReplicaDirectory>,
         version: &str,
         settings: &Settings,
     ) {
         let (cache_bytes, directory) =
             (column_cache_bytes(settings), crate::work_limits::temp_file_directory(settings));
-        self.peers.get_or_init(|| Peers::new(readers, version, self.engine.clone(), cache_bytes, directory));
+        self.peers.get_or_init(|| {
+            PeerConnections::new(readers, version, self.engine.clone(), cache_bytes, directory)
+        });
     }
 }
 
@@ -78,13 +81,13 @@ impl Transaction<'_> {
         let memory_kib = self.settings.int(Parameter::RedoubtDatafusionMem);
         DataFusionExecutor {
             memory_bytes: memory_kib as usize * 1024,
-            cache_bytes: self.column_cache_bytes(),
-            spill_space: self.work_limits(),
+            column_cache_limit_bytes: self.column_cache_bytes(),
+            work_limits: self.work_limits(),
             is_forced: self.requires_datafusion(),
             distribution: self.session_info.shared.peers.get().map(|peers| DistributionOptions {
                 peers: peers.clone(),
                 max_readers: self.settings.int(Parameter::MaxReadersPerQuery) as usize,
-                min_blocks: self.settings.int(Parameter::MinParallelTableScanSize) as u32,
+                min_split_table_blocks: self.settings.int(Parameter::MinParallelTableScanSize) as u32,
             }),
         }
     }
@@ -111,7 +114,7 @@ impl Transaction<'_> {
         let asked = hints.as_ref().and_then(|hints| hints.parallelism(&plan));
         let by_rows = &*self.settings.text(Parameter::RedoubtExecutor) == "row"
             || asked.is_some_and(|asked| asked.workers == 0);
-        if !by_rows && (self.requires_datafusion() || asked.is_some_and(|asked| asked.is_hard)) {
+        if !by_rows && (self.requires_datafusion() || asked.is_some_and(|asked| asked.ignores_cost)) {
             let has_hints = hints.is_some();
             let settings =
                 PlannerSettings { inlines_shared_ctes: true, ..self.columnar_planner_settings(hints) };
@@ -153,7 +156,7 @@ impl Transaction<'_> {
         // Abandon index lookups only if they would be slower even with all their pages in memory.
         let by_rows = match index_lookup_cost > seq_scan_cost && has_indexes {
             true => (total_cost(&plan) - saved) * INDEX_COST_FACTOR,
-            false => total_cost(&plan) - saved - cached_index_savings(&plan),
+            false => total_cost(&plan) - saved - index_savings_if_cached(&plan),
         };
         let is_cheaper = total_cost(&other) - other_saved < by_rows + rescans;
         Ok(if is_another && is_cheaper { other } else { plan })

@@ -34,7 +34,7 @@ pub(crate) fn calls_needing_execute_check(
         }
         true
     });
-    visit::for_each_query(query, 0, &mut |level, _| clear_unread_inputs(level));
+    visit::for_each_query(query, 0, &mut |level, _| clear_unread_input_columns(level));
     visit::for_each_query(query, 0, &mut |level, _| clear_unread_cte_outputs(level));
     mentioned_restricted_functions(scope, query)
 }
@@ -84,7 +84,7 @@ fn columns_read(level: &Query) -> Vec<ColumnSet> {
     read
 }
 
-fn clear_unread_inputs(level: &mut Query) {
+fn clear_unread_input_columns(level: &mut Query) {
     // The branches of a set operation, and a view that is the target of a change, are read without explicit column
     // references.
     if level.set_operation.is_some() {
@@ -114,24 +114,24 @@ fn clear_unread_cte_outputs(level: &mut Query) {
     }
     let mut ctes = std::mem::take(&mut level.ctes);
     let mut read = vec![ColumnSet::new(); ctes.len()];
-    collect_cte_columns(level, 0, 0, &mut read);
+    collect_cte_columns_read(level, 0, 0, &mut read);
     for (at, cte) in ctes.iter_mut().enumerate() {
         // With RECURSIVE, a WITH query may also read later ones.
-        collect_cte_columns(&mut cte.query, 1, at, &mut read);
+        collect_cte_columns_read(&mut cte.query, 1, at, &mut read);
     }
     for (at, cte) in ctes.iter_mut().enumerate().rev() {
         if !cte.recursive && !cte.materialized.unwrap_or(cte.references > 1) {
             clear_unread_outputs(&mut cte.query, &read[at]);
-            visit::for_each_query(&mut cte.query, 0, &mut |inner, _| clear_unread_inputs(inner));
+            visit::for_each_query(&mut cte.query, 0, &mut |inner, _| clear_unread_input_columns(inner));
         }
-        collect_cte_columns(&mut cte.query, 1, 0, &mut read);
+        collect_cte_columns_read(&mut cte.query, 1, 0, &mut read);
     }
     level.ctes = ctes;
 }
 
 /// Adds to `read` the columns that a query reads from the WITH queries `depth` levels above it. Ignores the WITH
 /// queries whose index is below `first`.
-fn collect_cte_columns(query: &mut Query, depth: usize, first: usize, read: &mut [ColumnSet]) {
+fn collect_cte_columns_read(query: &mut Query, depth: usize, first: usize, read: &mut [ColumnSet]) {
     visit::for_each_query(query, depth, &mut |level, depth| {
         let mut of_level = None;
         for (rt, entry) in level.rtable.iter().enumerate() {

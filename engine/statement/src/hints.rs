@@ -3,7 +3,7 @@
 
 mod table;
 
-pub(crate) use table::ClientText;
+pub(crate) use table::ClientQueryText;
 
 use crate::run::PlannedStatement;
 use crate::scope::StatementScope;

@@ -62,7 +62,7 @@ impl StatementEntry {
     }
 
     fn reads_table(&self, table: Oid) -> bool {
-        self.plans().flat_map(named_tables).any(|named| named == table)
+        self.plans().flat_map(range_table_relations).any(|named| named == table)
     }
 
     fn writes_table(&self, table: Oid) -> bool {
@@ -73,7 +73,7 @@ impl StatementEntry {
 
 impl RunningStatements {
     #[inline]
-    fn position(&self, number: u64) -> Option<usize> {
+    fn index_of_statement(&self, number: u64) -> Option<usize> {
         match self.running.last() {
             Some(last) if last.sequence_number == number => Some(self.running.len() - 1),
             _ => self.running.binary_search_by_key(&number, |entry| entry.sequence_number).ok(),
@@ -82,7 +82,7 @@ impl RunningStatements {
 
     #[inline]
     fn remove(&mut self, number: u64) -> Option<StatementEntry> {
-        let at = self.position(number)?;
+        let at = self.index_of_statement(number)?;
         Some(self.running.remove(at))
     }
 }
@@ -106,7 +106,9 @@ impl StatementRegistration {
     #[inline]
     pub(crate) fn is_aborted(&self) -> bool {
         match &self.state {
-            RegistrationState::Running(register) => register.lock().position(self.sequence_number).is_none(),
+            RegistrationState::Running(register) => {
+                register.lock().index_of_statement(self.sequence_number).is_none()
+            }
             RegistrationState::Complete => false,
             RegistrationState::Aborted => true,
         }
@@ -138,7 +140,7 @@ impl StatementRegistration {
     fn update_entry(&self, change: impl FnOnce(&mut StatementEntry)) {
         let RegistrationState::Running(register) = &self.state else { return };
         let mut statements = register.lock();
-        if let Some(at) = statements.position(self.sequence_number) {
+        if let Some(at) = statements.index_of_statement(self.sequence_number) {
             change(&mut statements.running[at]);
         }
     }
@@ -286,7 +288,7 @@ impl Transaction<'_> {
 
     /// Records, in each running statement, that a new partition has shrunk the range of values of these default
     /// partitions.
-    pub fn record_narrowed_partitions(self, partitions: &[Oid]) {
+    pub fn record_shrunk_default_partitions(self, partitions: &[Oid]) {
         let mut statements = self.state.running_statements.lock();
         statements.has_narrowed_partitions = true;
         for entry in statements.running.iter_mut().filter(|entry| entry.changes_rows) {
@@ -309,7 +311,7 @@ pub(crate) fn with_rule_plans(plan: &Plan) -> impl Iterator<Item = &Plan> {
 }
 
 /// The relations in a plan's range table.
-pub(crate) fn named_tables(plan: &Plan) -> impl Iterator<Item = Oid> {
+pub(crate) fn range_table_relations(plan: &Plan) -> impl Iterator<Item = Oid> {
     plan.ranges.iter().filter_map(|range| match range.kind {
         RangeKind::Relation { relid, .. } => Some(relid),
         _ => None,

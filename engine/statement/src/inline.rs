@@ -14,8 +14,8 @@ use redoubt_catalog::index_oids::DEPEND_REFERENCE;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgConstraint, PgDepend, PgProc, PgStatisticExt};
 use redoubt_error::{ErrorClass, PgResult, propagate_transient};
 use redoubt_functions::{Datum, Oid, types};
+use redoubt_plan::is_null_on_null_input;
 use redoubt_plan::metadata::Rewrite;
-use redoubt_plan::yields_null;
 use redoubt_version::{Leniency, is_built_in};
 
 /// The maximum nesting depth for inlining. More deeply nested calls are not inlined.
@@ -25,7 +25,7 @@ const MAX_INLINING_DEPTH: usize = 6;
 #[derive(Default)]
 pub(crate) struct InliningInfo {
     /// The tables that the called functions' bodies read, whether or not the calls were inlined.
-    pub tables: Vec<Oid>,
+    pub tables_read: Vec<Oid>,
     /// The inlined functions that not every role may execute. The current user may execute them, but each execution of
     /// the plan must check that again.
     pub restricted_functions: Vec<Oid>,
@@ -74,8 +74,8 @@ fn inline_calls(
     skips_set_functions: bool,
 ) -> PgResult<InliningInfo> {
     let mut inliner = Inliner::new(env);
-    inliner.info.skips_set_functions = skips_set_functions;
-    inliner.inline_query(query).map(|()| inliner.info)
+    inliner.inlining_info.skips_set_functions = skips_set_functions;
+    inliner.inline_query(query).map(|()| inliner.inlining_info)
 }
 
 /// Whether an expression is immutable once its calls are inlined. Indexes, partition keys and generated columns may
@@ -114,13 +114,18 @@ struct Inliner<'a, 'e> {
     function_stack: Vec<Oid>,
     /// Whether one of the nested functions that are being inlined is recursive or nested too deeply. If so, none of
     /// them is inlined.
-    is_recursive: bool,
-    info: InliningInfo,
+    is_recursive_or_too_deep: bool,
+    inlining_info: InliningInfo,
 }
 
 impl<'a, 'e> Inliner<'a, 'e> {
     fn new(env: &'a StatementEnv<'e>) -> Self {
-        Inliner { env, function_stack: Vec::new(), is_recursive: false, info: InliningInfo::default() }
+        Inliner {
+            env,
+            function_stack: Vec::new(),
+            is_recursive_or_too_deep: false,
+            inlining_info: InliningInfo::default(),
+        }
     }
 
     fn inline_query(&mut self, query: &mut Query) -> PgResult<()> {
@@ -143,9 +148,9 @@ impl<'a, 'e> Inliner<'a, 'e> {
     }
 
     fn analyze_body(&mut self, call: &Call, columns: &[ColumnType]) -> PgResult<Option<Query>> {
-        self.is_recursive |=
+        self.is_recursive_or_too_deep |=
             self.function_stack.contains(&call.proc_oid) || self.function_stack.len() == MAX_INLINING_DEPTH;
-        if self.is_recursive {
+        if self.is_recursive_or_too_deep {
             return Ok(None);
         }
         let body = match self.env.tx.host.body_to_inline(self.env, call, columns) {
@@ -160,8 +165,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
         };
         let Some(mut body) = body else { return Ok(None) };
         visit::for_each_query(&mut body, 0, &mut |query, _| {
-            self.info
-                .tables
+            self.inlining_info
+                .tables_read
                 .extend(query.rtable.iter().map(|entry| entry.perms_relid).filter(|oid| !is_built_in(*oid)));
         });
         if !call.returns_set && !body.is_single_expression() {
@@ -170,8 +175,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
         self.function_stack.push(call.proc_oid);
         self.inline_query(&mut body)?;
         self.function_stack.pop();
-        let body = (!self.is_recursive).then_some(body);
-        self.is_recursive &= !self.function_stack.is_empty();
+        let body = (!self.is_recursive_or_too_deep).then_some(body);
+        self.is_recursive_or_too_deep &= !self.function_stack.is_empty();
         Ok(body)
     }
 
@@ -199,14 +204,16 @@ impl<'a, 'e> Inliner<'a, 'e> {
             || !(1..)
                 .zip(&call.args)
                 .all(|(number, arg)| can_substitute(arg, count_parameter_uses(&value, number)))
-            || call.strict && !is_strict(&value, &call.args)
+            || call.strict && !is_body_strict(&value, &call.args)
             || call.properties.is_immutable()
                 && (!properties::is_reproducible(&value, self.env)?
                     || self.is_used_in_table_definition(call.proc_oid)?)
         {
             return Ok(());
         }
-        visit::rewrite(&mut value, 0, &mut |node, depth| visit::substitute_argument(node, depth, &call.args));
+        visit::rewrite(&mut value, 0, &mut |node, depth| {
+            visit::replace_param_with_argument(node, depth, &call.args)
+        });
         *node = value.relabel_if_needed(call.ty);
         // The traversal continues below this node, so process the node itself again. An argument that ended up here
         // must be rewritten as it is elsewhere, for example in GROUP BY.
@@ -231,7 +238,7 @@ impl<'a, 'e> Inliner<'a, 'e> {
         else {
             return Ok(());
         };
-        if self.info.skips_set_functions
+        if self.inlining_info.skips_set_functions
             || visit::any_node(&function.call, &mut |node, _| {
                 properties::calls_volatile(node)
                     || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
@@ -257,9 +264,9 @@ impl<'a, 'e> Inliner<'a, 'e> {
             params: Params::with_fixed_types(Vec::new()),
         };
         if only_selects && let Some(mut body) = relabel_results(body, &entry.columns, context)? {
-            self.info.restricted_functions.extend(guarded);
+            self.inlining_info.restricted_functions.extend(guarded);
             visit::rewrite_query(&mut body, 1, &mut |node, depth| {
-                visit::substitute_argument(node, depth, &call.args)
+                visit::replace_param_with_argument(node, depth, &call.args)
             });
             entry.lateral = visit::any_node(&function.call, &mut |node, _| matches!(node, Expr::Var(_)));
             entry.kind = RteKind::Subquery(Box::new(body));
@@ -275,9 +282,10 @@ fn inlining_candidate(node: &Expr) -> Option<&Call> {
 }
 
 /// Whether a function body returns NULL if any argument is NULL, and calls only strict functions.
-fn is_strict(value: &Expr, args: &[Expr]) -> bool {
-    let passes_null =
-        |of| yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == of));
+fn is_body_strict(value: &Expr, args: &[Expr]) -> bool {
+    let passes_null = |of| {
+        is_null_on_null_input(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == of))
+    };
     // A cast to a domain may reject NULL.
     let may_see_null = visit::any_node(value, &mut |node, _| match node {
         Expr::Relabel { ty, .. } | Expr::CoerceViaIo { ty, .. } => !is_built_in(ty.type_oid),

@@ -6,7 +6,7 @@ use crate::scope::StatementScope;
 use crate::transaction::Transaction;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
 use redoubt_plan::Plan;
 use redoubt_plan::metadata::ForeignKey;

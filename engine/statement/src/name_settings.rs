@@ -80,7 +80,7 @@ impl Transaction<'_> {
     }
 
     /// Checks a value that is being stored for a role, database or function, and sends any notices about it.
-    pub fn check_stored_setting(self, parameter: Parameter, text: &str) -> PgResult<()> {
+    pub fn check_setting_to_store(self, parameter: Parameter, text: &str) -> PgResult<()> {
         match parameter {
             Parameter::Role | Parameter::SessionAuthorization => {
                 self.notify_if_role_unusable(parameter, text)

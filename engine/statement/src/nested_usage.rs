@@ -12,7 +12,7 @@ pub struct StatementUsage {
     /// Time in the executor.
     pub execution_time: Duration,
     /// The statement's block accesses, and the amount of redo log that it generated.
-    pub usage: Usage,
+    pub io_usage: Usage,
     /// Time in the planner, if the plan was newly built.
     pub planning_time: Option<Duration>,
 }
@@ -42,7 +42,7 @@ impl NestedUsageMeter {
         let (began, before) = (Instant::now(), Usage::thread_totals());
         let result = part();
         spent.execution_time += began.elapsed();
-        spent.usage += Usage::thread_totals() - before;
+        spent.io_usage += Usage::thread_totals() - before;
         result
     }
 

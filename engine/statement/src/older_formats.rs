@@ -16,7 +16,7 @@ use redoubt_version::is_built_in;
 use std::collections::BTreeSet;
 
 /// A migration of data that an earlier release stored. Its discriminant is its bit number in the control register
-/// `Migrations`.
+/// `CompletedMigrations`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Migration {
     /// Migrates stored definitions and index keys from volume format 3 and earlier. Those formats stored definitions as
@@ -51,7 +51,7 @@ impl Migration {
 
     /// Whether any database may still need this migration.
     pub fn is_pending(self, engine: &Engine) -> bool {
-        engine.space().register_value(ControlRegister::Migrations) & self.bit_mask() == 0
+        engine.space().register_value(ControlRegister::CompletedMigrations) & self.bit_mask() == 0
     }
 
     /// Records that every database has completed this migration.
@@ -61,8 +61,8 @@ impl Migration {
     pub fn mark_complete(self, engine: &Engine) -> PgResult<()> {
         let space = engine.space();
         space.set_register(
-            ControlRegister::Migrations,
-            space.register_value(ControlRegister::Migrations) | self.bit_mask(),
+            ControlRegister::CompletedMigrations,
+            space.register_value(ControlRegister::CompletedMigrations) | self.bit_mask(),
         )
     }
 
@@ -123,7 +123,7 @@ pub fn type_contains(scope: &StatementScope<'_>, whole: Oid, part: Oid) -> PgRes
 
 /// Whether a search of the index might miss entries that an earlier release created, because their key format has not
 /// been migrated yet.
-pub(crate) fn may_have_old_keys(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
+pub(crate) fn may_have_old_format_keys(scope: &StatementScope<'_>, index: &Index) -> PgResult<bool> {
     [Migration::JsonbHashes, Migration::OidvectorKeys].into_iter().try_fold(false, |found, migration| {
         Ok(found || migration.is_pending(scope.engine()) && migration.changes_index_keys(scope, index)?)
     })

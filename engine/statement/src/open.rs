@@ -80,7 +80,7 @@ impl StatementScope<'_> {
 
     /// Opens a relation under the lock that the transaction already has on it, or else under ACCESS SHARE.
     fn reopen_relation(&self, oid: Oid) -> PgResult<LockedRelation> {
-        self.ensure_lock(oid)?;
+        self.lock_unless_held(oid)?;
         self.read_locked_relation(oid)?.ok_or_else(|| missing_relation_error(oid))
     }
 
@@ -91,12 +91,12 @@ impl StatementScope<'_> {
     /// Fails if a lock cannot be acquired.
     pub fn lock_unlocked_tables(&self, plan: &Plan) -> PgResult<bool> {
         plan.ranges.iter().try_fold(false, |any_new, range| match range.kind {
-            RangeKind::Relation { relid, .. } => Ok(self.ensure_lock(relid)? || any_new),
+            RangeKind::Relation { relid, .. } => Ok(self.lock_unless_held(relid)? || any_new),
             _ => Ok(any_new),
         })
     }
 
-    fn ensure_lock(&self, oid: Oid) -> PgResult<bool> {
+    fn lock_unless_held(&self, oid: Oid) -> PgResult<bool> {
         let tag = LockTag::Relation { database: self.session_info().database, relation: oid };
         // System catalogs need no lock, since their columns and storage never change.
         let is_safe = is_built_in(oid)
@@ -194,20 +194,20 @@ impl StatementScope<'_> {
 
     /// Opens a table for the executor, using the session's cache if possible.
     pub(crate) fn open_table(&self, oid: Oid) -> PgResult<OpenTable> {
-        self.ensure_lock(oid)?;
+        self.lock_unless_held(oid)?;
         let is_lz4 = &*self.tx.settings.text(Parameter::DefaultToastCompression) == "lz4";
         let default_method = if is_lz4 { 'l' } else { 'p' };
-        let Some(now) = self.catalog().state() else { return self.read_table(oid, default_method) };
+        let Some(now) = self.catalog().state() else { return self.open_table_uncached(oid, default_method) };
         let known = self.tx.state.open_tables.borrow().get(now, oid);
-        if let Some(table) = known.filter(|table| table.toast_options.default_method == default_method) {
+        if let Some(table) = known.filter(|table| table.toast_options.default_compression == default_method) {
             return Ok(table);
         }
-        let table = self.read_table(oid, default_method)?;
+        let table = self.open_table_uncached(oid, default_method)?;
         self.tx.state.open_tables.borrow_mut().insert(now, oid, table.clone());
         Ok(table)
     }
 
-    fn read_table(&self, oid: Oid, default_method: char) -> PgResult<OpenTable> {
+    fn open_table_uncached(&self, oid: Oid, default_compression: char) -> PgResult<OpenTable> {
         let (catalog, relation) =
             (self.catalog(), self.read_locked_relation(oid)?.ok_or_else(|| missing_relation_error(oid))?);
         if relation.kind == 'f' {
@@ -221,8 +221,8 @@ impl StatementScope<'_> {
             schema: schema.map_or_else(|| "".into(), |row| row.nspname.clone()),
             fillfactor: relation.option("fillfactor").and_then(|text| text.parse().ok()).unwrap_or(100),
             toast_options: ToastOptions {
-                columns: relation.column_storage.clone(),
-                default_method,
+                storage_and_compression: relation.column_storage.clone(),
+                default_compression,
                 target_bytes: relation.option("toast_tuple_target").and_then(|text| text.parse().ok()),
             },
         })

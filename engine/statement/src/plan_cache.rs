@@ -16,7 +16,7 @@ use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::text_cache::TextPlanCache;
 use crate::transaction::Transaction;
-use executions::ExecutionSlot;
+use executions::CachedExecutionSlot;
 use growth::TableSizeLimits;
 use parking_lot::Mutex;
 use plan_choice::{CustomPlanStats, GenericPlanCost};
@@ -67,7 +67,7 @@ impl PlanConditions {
 
     fn with_dependencies(scope: &StatementScope<'_>, catalog_dependencies: Dependencies) -> PlanConditions {
         PlanConditions {
-            old_snapshot_lsn: snapshot_before(scope, &catalog_dependencies),
+            old_snapshot_lsn: snapshot_lsn_if_before_catalog_change(scope, &catalog_dependencies),
             first_valid_command: if catalog_dependencies.may_include_uncommitted_changes() {
                 scope.snapshot.command()
             } else {
@@ -82,14 +82,15 @@ impl PlanConditions {
     /// Whether the conditions are unchanged in `scope`.
     pub fn are_unchanged(&self, scope: &StatementScope<'_>) -> bool {
         scope.catalog().satisfies_dependencies(&self.catalog_dependencies)
-            && self.old_snapshot_lsn == snapshot_before(scope, &self.catalog_dependencies)
+            && self.old_snapshot_lsn
+                == snapshot_lsn_if_before_catalog_change(scope, &self.catalog_dependencies)
             && self.first_valid_command <= scope.snapshot.command()
             && self.search_path.iter().eq(&scope.search_path)
             && Arc::ptr_eq(&self.formats, scope.tx.settings.borrow().formats())
     }
 }
 
-fn snapshot_before(scope: &StatementScope<'_>, catalogs: &Dependencies) -> Option<Lsn> {
+fn snapshot_lsn_if_before_catalog_change(scope: &StatementScope<'_>, catalogs: &Dependencies) -> Option<Lsn> {
     Some(scope.snapshot.lsn()).filter(|lsn| *lsn < catalogs.version())
 }
 
@@ -98,8 +99,8 @@ pub struct CachedPlan {
     conditions: PlanConditions,
     /// The planned statement that is cached.
     pub planned: PlannedStatement,
-    checked_access: Mutex<Option<CheckedAccess>>,
-    execution: Arc<Mutex<ExecutionSlot>>,
+    checked_access: Mutex<Option<CachedPrivilegeCheck>>,
+    execution_slot: Arc<Mutex<CachedExecutionSlot>>,
     generic_cost: GenericPlanCost,
     size_limits: TableSizeLimits,
     /// If set, the plan is valid only in the transaction with this start time, because it contains a constant such as
@@ -110,8 +111,8 @@ pub struct CachedPlan {
 
 /// The cached result of a successful privilege check, with the locks that the plan needs. It is valid for the same role
 /// and catalog state.
-struct CheckedAccess {
-    role_and_state: (Oid, CatalogState),
+struct CachedPrivilegeCheck {
+    role_and_catalog_state: (Oid, CatalogState),
     locks: Vec<RelationLock>,
 }
 
@@ -128,7 +129,7 @@ impl CachedPlan {
             size_limits: TableSizeLimits::for_plan(scope, &planned),
             planned,
             checked_access: Mutex::default(),
-            execution: Arc::default(),
+            execution_slot: Arc::default(),
             custom_plan_stats: Mutex::default(),
         }
     }
@@ -182,11 +183,14 @@ impl StatementScope<'_> {
     fn check_and_lock(&self, cached: &CachedPlan) -> PgResult<bool> {
         let (tx, plan) = (&self.tx, &cached.planned.plan);
         let under = self.catalog().state().map(|state| (tx.session_info.user_oid(), state));
-        if let Some(checked) =
-            cached.checked_access.lock().as_ref().filter(|checked| Some(checked.role_and_state) == under)
+        if let Some(checked) = cached
+            .checked_access
+            .lock()
+            .as_ref()
+            .filter(|checked| Some(checked.role_and_catalog_state) == under)
         {
             tx.check_read_only(plan)?;
-            tx.state.execution_cache.borrow_mut().admit(plan, &cached.execution);
+            tx.state.execution_cache.borrow_mut().admit(plan, &cached.execution_slot);
             let mut any_new = false;
             for lock in &checked.locks {
                 any_new |= lock.acquire(tx.txn())?;
@@ -202,7 +206,8 @@ impl StatementScope<'_> {
         tx.check_read_only(plan)?;
         let mut locks = Vec::new();
         let any_new = tx.lock_and_list_tables(self, plan, &mut locks)?;
-        *cached.checked_access.lock() = under.map(|role_and_state| CheckedAccess { role_and_state, locks });
+        *cached.checked_access.lock() =
+            under.map(|role_and_catalog_state| CachedPrivilegeCheck { role_and_catalog_state, locks });
         Ok(any_new)
     }
 }

@@ -1,6 +1,6 @@
 //! Provides the planner with information that is not in the catalogs: relation sizes and function implementations.
 
-use crate::older_formats::{Migration, may_have_old_keys};
+use crate::older_formats::{Migration, may_have_old_format_keys};
 use crate::scope::StatementScope;
 use redoubt_catalog::rows::{PgAttribute, PgClass, PgConstraint};
 use redoubt_catalog::{Index, Relation, index_oids};
@@ -44,7 +44,7 @@ impl PlannerHost for StatementScope<'_> {
     fn query_remote_value(&self, relid: Oid, user: Oid, statement: RemoteStatement<'_>) -> PgResult<String> {
         let (read, mut first) =
             (ForeignRead { relid, user, statement: Some(statement), modifying_command: None }, None);
-        redoubt_exec::Relations::read_foreign_rows(self, &read, &mut None, &mut |row| {
+        redoubt_exec::SessionInterface::read_foreign_rows(self, &read, &mut None, &mut |row| {
             if let (None, [value]) = (&first, row) {
                 first = Some(value.as_str()?.to_owned());
             }
@@ -69,10 +69,11 @@ impl PlannerHost for StatementScope<'_> {
         {
             return Ok(true);
         }
-        let class: Vec<PgClass> = self.probe_at_snapshot(index_oids::CLASS_OID, table.oid)?;
-        let columns: Vec<PgAttribute> = self.probe_at_snapshot(index_oids::ATTRIBUTE_ATTNUM, table.oid)?;
+        let class: Vec<PgClass> = self.probe_at_row_snapshot(index_oids::CLASS_OID, table.oid)?;
+        let columns: Vec<PgAttribute> =
+            self.probe_at_row_snapshot(index_oids::ATTRIBUTE_ATTNUM, table.oid)?;
         let constraints: Vec<PgConstraint> =
-            self.probe_at_snapshot(index_oids::CONSTRAINT_CONRELID, table.oid)?;
+            self.probe_at_row_snapshot(index_oids::CONSTRAINT_CONRELID, table.oid)?;
         let was_not_null = |attnum: i16| columns.iter().any(|old| old.attnum == attnum && old.attnotnull);
         let was_valid = |oid: Oid| constraints.iter().any(|old| old.oid == oid && old.convalidated);
         Ok(class.iter().all(|old| old.relpartbound == table.class.relpartbound)
@@ -81,7 +82,7 @@ impl PlannerHost for StatementScope<'_> {
     }
 
     fn is_index_valid_for_snapshot(&self, index: &Index) -> PgResult<bool> {
-        Ok(self.store().is_index_usable(index, &self.snapshot)? && !may_have_old_keys(self, index)?)
+        Ok(self.store().is_index_usable(index, &self.snapshot)? && !may_have_old_format_keys(self, index)?)
     }
 
     fn uses_format_4_partition_hash(&self) -> bool {

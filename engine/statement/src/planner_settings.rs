@@ -5,7 +5,7 @@ use crate::settings::{Flag, Parameter, SettingSource, value};
 use crate::transaction::Transaction;
 use redoubt_error::PgResult;
 use redoubt_plan::CatalogReader;
-use redoubt_plan::metadata::{ConstraintExclusion, PlannerContext, PlannerSettings, Rewrite, Rewrites};
+use redoubt_plan::metadata::{ConstraintExclusion, PlannerContext, PlannerSettings, Rewrite, RewriteSet};
 
 /// Each planner rewrite, with the parameter that enables it.
 const REWRITE_PARAMETERS: &[(Rewrite, Parameter)] = &[
@@ -75,7 +75,7 @@ impl<'s> Transaction<'s> {
             decorrelates_aggregates: false,
             has_runtime_join_filters: false,
             hashes_smaller_side: false,
-            rewrites: switched_off.fold(Rewrites::ALL, |on, (rewrite, _)| on.without(*rewrite)),
+            rewrites: switched_off.fold(RewriteSet::ALL, |on, (rewrite, _)| on.without(*rewrite)),
             inlines_shared_ctes: false,
             verifies_plans: settings.bool(P::VerifyPlans),
             batch_rows: settings.int(P::BatchRows) as usize,

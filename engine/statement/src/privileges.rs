@@ -261,7 +261,7 @@ impl StatementScope<'_> {
     ///
     /// # Errors
     /// `42501` if the role lacks the privilege.
-    pub fn check_expression_types(&self, raw: &redoubt_sql::tree::Expr, expr: &Expr) -> PgResult<()> {
+    pub fn check_expression_type_usage(&self, raw: &redoubt_sql::tree::Expr, expr: &Expr) -> PgResult<()> {
         if matches!(raw, redoubt_sql::tree::Expr::Stored(_)) {
             return Ok(());
         }

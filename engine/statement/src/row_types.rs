@@ -121,7 +121,7 @@ impl Transaction<'_> {
                 has_waited = true;
                 self.txn().lock(tag, mode, LockWait::Block)?;
             }
-            locks.release_early(backend, tag, mode);
+            locks.release_before_txn_end(backend, tag, mode);
         }
         Ok(has_waited)
     }
@@ -135,7 +135,7 @@ impl Transaction<'_> {
         let tag = LockTag::Object { database, class: class::TYPE, object, sub: 0 };
         let outcome = self.txn().lock(tag, LockMode::RowShare, LockWait::NoWait)?;
         if outcome == LockOutcome::Acquired {
-            self.session_info.shared.engine.locks().release_early(
+            self.session_info.shared.engine.locks().release_before_txn_end(
                 &self.session_info.backend,
                 tag,
                 LockMode::RowShare,

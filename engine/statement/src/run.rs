@@ -111,7 +111,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// Like [`Transaction::plan`], for a client that is expected to fetch only this fraction of the rows.
-    pub fn plan_for_fraction(
+    pub fn plan_for_row_fraction(
         self,
         statement: &DmlStatement,
         params: &Params,
@@ -146,7 +146,7 @@ impl<'s> Transaction<'s> {
             };
             let Some(planned) = scope.analyze_before_locking(allowed)? else { continue };
             self.check_read_only(&planned.plan)?;
-            self.check_views_allowed(&scope, &planned.plan)?;
+            self.check_non_system_views_allowed(&scope, &planned.plan)?;
             let some_new = self.lock_tables(&scope, &planned.plan)?;
             // Any change made before the locks were granted is visible in the catalogs now. If there is no version to
             // compare, because this transaction has changed catalogs, only a plan built while already holding its locks
@@ -175,7 +175,11 @@ impl<'s> Transaction<'s> {
 
     /// Enforces `restrict_nonsystem_relation_kind`, which pg_dump uses to prevent user-defined views from running with
     /// its privileges.
-    pub(crate) fn check_views_allowed(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
+    pub(crate) fn check_non_system_views_allowed(
+        self,
+        scope: &StatementScope<'_>,
+        plan: &Plan,
+    ) -> PgResult<()> {
         if !self.settings.text(Parameter::RestrictNonsystemRelationKind).contains("view") {
             return Ok(());
         }
@@ -275,7 +279,7 @@ impl<'s> Transaction<'s> {
                     redoubt_plan::plan(query, &PlannerContext { tuple_fraction: fraction, ..*context })?;
                 Ok(Plan {
                     has_policies: has_applied_policies,
-                    tables_read_by_functions: inlined.tables.clone(),
+                    tables_read_by_functions: inlined.tables_read.clone(),
                     row_type_relations: row_types.clone(),
                     ..plan
                 })
@@ -349,7 +353,7 @@ impl<'s> Transaction<'s> {
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
         self.finish_planning(
             scope,
-            Plan { tables_read_by_functions: inlined.tables, row_type_relations, ..plan },
+            Plan { tables_read_by_functions: inlined.tables_read, row_type_relations, ..plan },
             params,
             guarded_functions,
             began,
@@ -405,7 +409,7 @@ impl<'s> Transaction<'s> {
         for (at, range) in plan.ranges.iter().enumerate() {
             // Lock a view before its tables. Otherwise this could deadlock with a transaction that drops the view in
             // order to alter them.
-            while let Some(view) = views.next_if(|view| view.range <= at) {
+            while let Some(view) = views.next_if(|view| view.rt_index <= at) {
                 let writes = view.perms.0 & (Perms::INSERT.0 | Perms::DELETE.0) != 0
                     || !view.modified_columns.is_empty();
                 let mode = if writes { LockMode::RowExclusive } else { LockMode::AccessShare };
@@ -498,13 +502,13 @@ pub fn command_tag(plan: &Plan, count: u64) -> String {
     };
     let mut tag = String::with_capacity(16);
     tag.push_str(words);
-    push_digits(&mut tag, count);
+    push_decimal_number(&mut tag, count);
     tag
 }
 
-fn push_digits(text: &mut String, number: u64) {
+fn push_decimal_number(text: &mut String, number: u64) {
     if number >= 10 {
-        push_digits(text, number / 10);
+        push_decimal_number(text, number / 10);
     }
     text.push(char::from(b'0' + (number % 10) as u8));
 }
@@ -517,23 +521,23 @@ pub struct BoundParams<'a> {
     /// One value for each type.
     pub values: &'a [Datum],
     /// For a statement in a routine: the bound parameters, with the names of the variables that they stand for.
-    variables: Option<&'a Params>,
+    named_params: Option<&'a Params>,
 }
 
 impl<'a> BoundParams<'a> {
     /// Binds parameters that are referenced only by number.
     pub fn from_numbered(types: &'a [Oid], values: &'a [Datum]) -> Self {
-        BoundParams { types, values, variables: None }
+        BoundParams { types, values, named_params: None }
     }
 
     /// Binds a routine's variables as named parameters.
     pub fn from_named(params: &'a Params, values: &'a [Datum]) -> Self {
-        BoundParams { types: params.types(), values, variables: Some(params) }
+        BoundParams { types: params.types(), values, named_params: Some(params) }
     }
 
     /// Returns the parameters in the form that the analyzer takes.
     pub fn to_analyzer_params(self) -> Params {
-        self.variables.cloned().unwrap_or_else(|| Params::with_fixed_types(self.types.to_vec()))
+        self.named_params.cloned().unwrap_or_else(|| Params::with_fixed_types(self.types.to_vec()))
     }
 }
 

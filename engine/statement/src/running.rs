@@ -222,7 +222,7 @@ impl RunningStatement {
     ///
     /// # Errors
     /// Fails if execution fails.
-    pub fn complete_changes(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
+    pub fn run_changes_to_completion(&mut self, scope: &StatementScope<'_>) -> PgResult<()> {
         if !self.has_pending_changes() {
             return Ok(());
         }

@@ -87,7 +87,7 @@ impl SearchPathInputs {
         let users = tx.session_info.users.borrow();
         self.catalog_state == catalogs
             && arc_values_equal(&self.search_path_setting, tx.settings.borrow().search_path())
-            && (self.users.user_oid, self.users.superuser) == (users.user_oid, users.superuser)
+            && (self.users.user_oid, self.users.is_superuser) == (users.user_oid, users.is_superuser)
             && arc_values_equal(&self.users.current_user, &users.current_user)
             && self.temporary_schema_name == tx.state.temporary_objects.schema_name()
             && self.schema_being_created == tx.state.schema_being_created.get()
@@ -241,7 +241,7 @@ impl<'a> StatementScope<'a> {
             catalog: self.initial_catalog(),
             search_path: &self.search_path,
             formats: None,
-            random: &self.tx.state.random,
+            random_generator: &self.tx.state.random,
         }
     }
 
@@ -272,13 +272,13 @@ impl<'a> StatementScope<'a> {
     /// partition as attached.
     pub(crate) fn sees_partition_as_attached(&self, partition: Oid) -> PgResult<bool> {
         let rows: Vec<redoubt_catalog::rows::PgInherits> =
-            self.probe_at_snapshot(redoubt_catalog::index_oids::INHERITS_RELID, partition)?;
+            self.probe_at_row_snapshot(redoubt_catalog::index_oids::INHERITS_RELID, partition)?;
         Ok(rows.iter().any(|row| !row.inhdetachpending))
     }
 
     /// Looks up the OID `object` in the catalog index `index`. The catalog is read with the statement's snapshot for
     /// table rows, not with the catalog snapshot.
-    pub(crate) fn probe_at_snapshot<R: redoubt_catalog::rows::CatalogRow>(
+    pub(crate) fn probe_at_row_snapshot<R: redoubt_catalog::rows::CatalogRow>(
         &self,
         index: Oid,
         object: Oid,
@@ -292,7 +292,7 @@ impl<'a> StatementScope<'a> {
 
     /// Returns a new scope with the current search path, if a function has changed `search_path` or the role since this
     /// scope was created.
-    pub(crate) fn with_changed_path(&self) -> PgResult<Option<Box<StatementScope<'a>>>> {
+    pub(crate) fn with_updated_search_path(&self) -> PgResult<Option<Box<StatementScope<'a>>>> {
         let (setting, role) = &self.search_path_inputs;
         if arc_values_equal(setting, self.tx.settings.borrow().search_path())
             && *role == self.tx.session_info.user_oid()
@@ -305,7 +305,7 @@ impl<'a> StatementScope<'a> {
     }
 
     /// Records a successful call of a SQL function.
-    pub fn record_call(&self, function: Oid, role: Oid) {
+    pub fn record_sql_function_call(&self, function: Oid, role: Oid) {
         let mut called = self.called_functions.borrow_mut();
         if called.iter().all(|(known, _)| *known != function) {
             called.push((function, role));
@@ -358,7 +358,7 @@ impl<'a> StatementScope<'a> {
         // ROLE.
         let superuser = self.catalog().is_superuser(self.tx.session_info.user_oid())?;
         if superuser != self.tx.session_info.is_superuser() {
-            self.tx.session_info.users.borrow_mut().superuser = superuser;
+            self.tx.session_info.users.borrow_mut().is_superuser = superuser;
         }
         let mut path = Vec::new();
         let mut creation = CreationSchema::NoUsableSchema;

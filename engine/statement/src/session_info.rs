@@ -73,18 +73,18 @@ pub struct Users {
     /// The OID of the current user.
     pub user_oid: Oid,
     /// Whether the current user is a superuser.
-    pub superuser: bool,
+    pub is_superuser: bool,
 }
 
 impl Users {
     /// Returns the users of a new session, where both are the login role.
-    pub fn at_login(name: Arc<str>, oid: Oid, superuser: bool) -> Users {
+    pub fn at_login(name: Arc<str>, oid: Oid, is_superuser: bool) -> Users {
         Users {
             session_user: name.clone(),
             session_user_oid: oid,
             current_user: name,
             user_oid: oid,
-            superuser,
+            is_superuser,
         }
     }
 }
@@ -114,7 +114,7 @@ impl SessionInfo {
     /// Whether the current user is a superuser.
     #[inline]
     pub fn is_superuser(&self) -> bool {
-        self.users.borrow().superuser
+        self.users.borrow().is_superuser
     }
 }
 
@@ -129,7 +129,7 @@ pub struct SharedState {
     /// The metrics of statements and transactions.
     pub metrics: StatementMetrics,
     /// The cluster's other instances, among which queries can be divided.
-    pub peers: std::sync::OnceLock<Arc<redoubt_columnar::Peers>>,
+    pub peers: std::sync::OnceLock<Arc<redoubt_columnar::PeerConnections>>,
     /// The assignment of temporary schema numbers to sessions.
     pub(crate) temp_schema_numbers: TempSchemaNumbers,
 }

@@ -43,7 +43,7 @@ impl StatementState {
             cached_search_path: _,
             used_row_types: _,
             // These are specific to this instance.
-            listed_buffers: _,
+            buffercache_pages: _,
             work_space: _,
             // These do not outlive a statement or transaction.
             client_text: _,

@@ -24,7 +24,7 @@ pub mod value;
 mod versions;
 
 pub use calls::SavedSetting;
-use checks::{check_context, unrecognized_parameter_error};
+use checks::{check_context_allows_set, unrecognized_parameter_error};
 pub(crate) use checks::{check_hint_value, invalid_value_error};
 pub use checks::{late_read_write_error, zone_by_name};
 pub use definition::{Context, Definition, Flag, ParameterKind};
@@ -151,7 +151,7 @@ impl Settings {
         let checked = Parameter::by_name(name).ok_or_else(|| unrecognized_parameter_error(name)).and_then(
             |parameter| {
                 if parameter.definition().context == Context::Internal {
-                    check_context(parameter, true)?;
+                    check_context_allows_set(parameter, true)?;
                 }
                 Ok((parameter, self.check_value(parameter, text)?))
             },
@@ -178,7 +178,7 @@ impl Settings {
             match parameter.definition().context {
                 Context::Backend => {}
                 Context::SuperuserBackend if superuser => {}
-                _ => check_context(parameter, superuser)?,
+                _ => check_context_allows_set(parameter, superuser)?,
             }
         }
         self.set_base_value(name, text, SettingSource::Client)
@@ -239,7 +239,7 @@ impl Settings {
         let Some(parameter) = self.assignable_parameter(name) else {
             return self.set_custom(name, text, is_set_local, nesting_level);
         };
-        check_context(parameter, superuser)?;
+        check_context_allows_set(parameter, superuser)?;
         let new = match text {
             Some(text) => (self.check_value(parameter, text)?, SettingSource::Session),
             None => self.reset_values[parameter as usize].clone(),
@@ -294,7 +294,7 @@ impl Settings {
     /// `42704` for an unknown name, or an error if the parameter cannot be set now or by this user.
     pub fn check_may_set(&self, name: &str, superuser: bool) -> PgResult<()> {
         match Parameter::by_name(name).filter(|parameter| !parameter.is_server_config_only()) {
-            Some(parameter) => check_context(parameter, superuser),
+            Some(parameter) => check_context_allows_set(parameter, superuser),
             None if is_custom_name(name) => Ok(()),
             None => Err(unrecognized_parameter_error(name)),
         }
@@ -338,7 +338,7 @@ impl Settings {
 
     /// Returns the text that `SHOW` prints. Fails for an unknown name.
     pub fn show(&self, name: &str) -> PgResult<String> {
-        match self.shown_parameter(name) {
+        match self.parameter_for_show(name) {
             Some(parameter) => Ok(self.show_parameter(parameter)),
             None => match self.custom_values.get(&name.to_ascii_lowercase()) {
                 Some((value, _)) => Ok(value::show_without_unit(value)),
@@ -358,7 +358,7 @@ impl Settings {
     pub fn bool(&self, parameter: Parameter) -> bool {
         match &self.values[parameter as usize].0 {
             Value::Bool(on) => *on,
-            other => wrong_value_kind(parameter, other),
+            other => panic_wrong_value_kind(parameter, other),
         }
     }
 
@@ -367,7 +367,7 @@ impl Settings {
     pub fn int(&self, parameter: Parameter) -> i64 {
         match &self.values[parameter as usize].0 {
             Value::Int(number) => *number,
-            other => wrong_value_kind(parameter, other),
+            other => panic_wrong_value_kind(parameter, other),
         }
     }
 
@@ -376,7 +376,7 @@ impl Settings {
     pub fn real(&self, parameter: Parameter) -> f64 {
         match &self.values[parameter as usize].0 {
             Value::Real(number) => *number,
-            other => wrong_value_kind(parameter, other),
+            other => panic_wrong_value_kind(parameter, other),
         }
     }
 
@@ -385,7 +385,7 @@ impl Settings {
     pub fn text(&self, parameter: Parameter) -> &str {
         match &self.values[parameter as usize].0 {
             Value::Text(text) => text,
-            other => wrong_value_kind(parameter, other),
+            other => panic_wrong_value_kind(parameter, other),
         }
     }
 
@@ -424,7 +424,7 @@ impl Settings {
 
     /// Returns the names of the custom (dotted) parameters that have been set and that the server does not define.
     pub fn custom_names(&self) -> impl Iterator<Item = &str> {
-        self.custom_values.keys().map(String::as_str).filter(|name| self.shown_parameter(name).is_none())
+        self.custom_values.keys().map(String::as_str).filter(|name| self.parameter_for_show(name).is_none())
     }
 
     /// Recomputes the format settings and the search path from the parameter values.
@@ -465,7 +465,7 @@ impl Settings {
 
 #[cold]
 #[inline(never)]
-fn wrong_value_kind(parameter: Parameter, value: &Value) -> ! {
+fn panic_wrong_value_kind(parameter: Parameter, value: &Value) -> ! {
     unreachable!("{parameter:?} is of another kind: {value:?}")
 }
 

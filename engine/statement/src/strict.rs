@@ -36,7 +36,7 @@ impl Transaction<'_> {
 
     /// Records a use of PL/pgSQL. In strict mode, the first use reserves the prefix `plpgsql.`, so that it cannot be
     /// used for custom settings.
-    pub fn load_plpgsql(self) {
+    pub fn record_plpgsql_use(self) {
         if self.state.has_loaded_plpgsql.replace(true) || !self.rejects_leniency(Leniency::CustomSettingNames)
         {
             return;

@@ -2,7 +2,7 @@
 //! changes rows, waits to start while other statements run. Its tables do not count as in use yet, so the session's own
 //! DDL may change them.
 
-use crate::in_use::{named_tables, with_rule_plans, written_tables};
+use crate::in_use::{range_table_relations, with_rule_plans, written_tables};
 use crate::run::PlannedStatement;
 use crate::running::changes_rows;
 use crate::scope::StatementScope;
@@ -133,7 +133,9 @@ impl TableDefinitions {
         // among the tables.
         let named =
             Vec::from_iter(with_rule_plans(plan).flat_map(|plan| &plan.permissions).map(|used| used.relid));
-        for oid in with_rule_plans(plan).flat_map(|plan| named_tables(plan).chain(written_tables(plan))) {
+        for oid in
+            with_rule_plans(plan).flat_map(|plan| range_table_relations(plan).chain(written_tables(plan)))
+        {
             let table = catalog.relation_by_oid(oid)?;
             let definition = table.map(|table| TableDefinition::read(&catalog, &table, named.contains(&oid)));
             definitions.insert(oid, definition.transpose()?);

@@ -33,7 +33,7 @@ pub struct TempSchemaNumbers(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
 #[derive(Default)]
 pub struct TemporaryState {
     /// The temporary schema's number and name, assigned on first use.
-    schema: RefCell<Option<(u32, Arc<str>)>>,
+    schema_number_and_name: RefCell<Option<(u32, Arc<str>)>>,
     /// The ON COMMIT action of each table, in creation order. Entries of dropped tables are removed at the next commit.
     pub on_commit_actions: RefCell<Vec<(Oid, OnCommit)>>,
 }
@@ -60,13 +60,13 @@ impl TemporaryState {
     /// Returns the name of the session's temporary schema, if the session has used it.
     #[inline]
     pub fn schema_name(&self) -> Option<Arc<str>> {
-        self.schema.borrow().as_ref().map(|(_, name)| name.clone())
+        self.schema_number_and_name.borrow().as_ref().map(|(_, name)| name.clone())
     }
 
     /// Fails if the session has a temporary schema, because temporary objects cannot move to another instance.
     pub(crate) fn check_session_may_move(&self) -> Result<(), &'static str> {
-        let TemporaryState { schema, on_commit_actions: _ } = self;
-        if schema.borrow().is_some() { Err("temporary objects") } else { Ok(()) }
+        let TemporaryState { schema_number_and_name, on_commit_actions: _ } = self;
+        if schema_number_and_name.borrow().is_some() { Err("temporary objects") } else { Ok(()) }
     }
 
     /// Registers a table's ON COMMIT action.
@@ -90,7 +90,8 @@ impl Transaction<'_> {
             None => {
                 let number = self.session_info.shared.temp_schema_numbers.allocate(scope.catalog_lsn());
                 let name: Arc<str> = format!("{TEMP_SCHEMA_PREFIX}{number}").into();
-                *self.state.temporary_objects.schema.borrow_mut() = Some((number, name.clone()));
+                *self.state.temporary_objects.schema_number_and_name.borrow_mut() =
+                    Some((number, name.clone()));
                 name
             }
         };
@@ -125,7 +126,7 @@ impl Transaction<'_> {
     /// Releases the session's temporary schema for use by another session. `empty_since` is the LSN of the commit that
     /// emptied it.
     pub fn release_temporary_schema(self, empty_since: Lsn) {
-        if let Some((number, _)) = self.state.temporary_objects.schema.take() {
+        if let Some((number, _)) = self.state.temporary_objects.schema_number_and_name.take() {
             self.session_info.shared.temp_schema_numbers.release(number, empty_since);
         }
     }

@@ -25,7 +25,7 @@ use redoubt_version::is_built_in;
 const INTERVAL_TYPMOD_CAST_FUNCTION: Oid = 1200;
 
 /// A plan, the scope to run it in, and the values of its parameters.
-type TextPlan<'s> = (PlannedStatement, StatementScope<'s>, Vec<Datum>);
+type BoundTextPlan<'s> = (PlannedStatement, StatementScope<'s>, Vec<Datum>);
 
 #[derive(Default)]
 pub(crate) struct TextPlanCache {
@@ -61,7 +61,7 @@ impl<'s> Transaction<'s> {
         self,
         text: &str,
         normalised: NormalisedStatement,
-    ) -> PgResult<Option<TextPlan<'s>>> {
+    ) -> PgResult<Option<BoundTextPlan<'s>>> {
         if self.requires_datafusion() {
             // DataFusion might be unable to run a generic plan, and few of its queries are cheap enough to benefit.
             return Ok(None);
@@ -77,7 +77,7 @@ impl<'s> Transaction<'s> {
         cache: &mut TextPlanCache,
         text: &str,
         normalised: NormalisedStatement,
-    ) -> PgResult<Option<TextPlan<'s>>> {
+    ) -> PgResult<Option<BoundTextPlan<'s>>> {
         let NormalisedStatement { normalised_text: mut key, literals } = normalised;
         let Some(known) = cache.literal_masks.get_mut(&key) else {
             cache.literal_masks.insert(key, None);
@@ -135,7 +135,7 @@ impl<'s> Transaction<'s> {
         if !self.revalidate_in_scope(&plan.cached, &mut scope, look)? {
             return Ok(None);
         }
-        let params = propagate_transient(plan.bind(&scope, &literals))?.ok();
+        let params = propagate_transient(plan.bind_literals(&scope, &literals))?.ok();
         Ok(params.map(|params| (plan.cached.planned.clone(), scope, params)))
     }
 
@@ -156,8 +156,17 @@ impl<'s> Transaction<'s> {
 }
 
 impl ParameterizedPlan {
-    fn bind(&mut self, scope: &StatementScope<'_>, literals: &[LiteralToken]) -> PgResult<Vec<Datum>> {
-        let params = literal_values(scope, &self.cached.planned.param_types, &self.literal_params, literals)?;
+    fn bind_literals(
+        &mut self,
+        scope: &StatementScope<'_>,
+        literals: &[LiteralToken],
+    ) -> PgResult<Vec<Datum>> {
+        let params = literals_to_param_values(
+            scope,
+            &self.cached.planned.param_types,
+            &self.literal_params,
+            literals,
+        )?;
         if let Some(folded) = &mut self.literal_expressions {
             let computed = scope.with_executor(|context| folded.evaluate(context, &params));
             folded.clear_row();
@@ -195,7 +204,7 @@ fn plan_parameterized(
     }
     let planned = tx
         .plan_tracking_clock_reads(|| tx.plan_in_scope(scope, statement, &params, StatementOrigin::Client))?;
-    tx.check_views_allowed(scope, &planned.plan)?;
+    tx.check_non_system_views_allowed(scope, &planned.plan)?;
     if planned.requires_custom_plan() || planned.constants_evaluated_at_us.is_some() {
         return Ok(None);
     }
@@ -262,7 +271,7 @@ fn compile_literal_expressions(
 }
 
 /// Converts the literals that the plan cache replaced with parameters into values of those parameters' types.
-fn literal_values(
+fn literals_to_param_values(
     scope: &StatementScope<'_>,
     types: &[Oid],
     lifted: &[LiteralParam],

@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 
 /// The maximum number of cached statements.
-const MAX_STATEMENTS: usize = 256;
+const MAX_CACHED_STATEMENTS: usize = 256;
 /// The maximum length of a statement text that is cached. Longer texts are usually lists of values, and do not recur.
 const MAX_TEXT_BYTES: usize = 16 * 1024;
 
@@ -42,10 +42,10 @@ impl<T> BoundedTextMap<T> {
         if text.len() > MAX_TEXT_BYTES {
             return;
         }
-        if self.entries.len() >= MAX_STATEMENTS {
+        if self.entries.len() >= MAX_CACHED_STATEMENTS {
             self.entries.retain(|_, entry| std::mem::take(&mut entry.was_recently_used));
         }
-        if self.entries.len() >= MAX_STATEMENTS {
+        if self.entries.len() >= MAX_CACHED_STATEMENTS {
             self.entries.clear();
         }
         self.entries.insert(text, Entry { value, was_recently_used: false });
@@ -59,10 +59,10 @@ mod tests {
     #[test]
     fn frequently_used_entry_is_not_evicted() {
         let mut remembered = BoundedTextMap::default();
-        for number in 0..10 * MAX_STATEMENTS {
+        for number in 0..10 * MAX_CACHED_STATEMENTS {
             remembered.insert(format!("select {number}"), number);
             assert_eq!(remembered.get_mut("select 0"), Some(&mut 0));
-            assert!(remembered.entries.len() <= MAX_STATEMENTS);
+            assert!(remembered.entries.len() <= MAX_CACHED_STATEMENTS);
         }
         assert_eq!(remembered.get_mut("select 1"), None);
     }

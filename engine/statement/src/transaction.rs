@@ -55,7 +55,7 @@ pub struct StatementState {
     /// The audit state. `None` unless `pgaudit` is preloaded.
     pub(crate) audit: Option<RefCell<crate::audit::AuditState>>,
     /// The pages that `pg_buffercache` last listed, in `bufferid` order.
-    pub listed_buffers: RefCell<Vec<redoubt_page::PageId>>,
+    pub buffercache_pages: RefCell<Vec<redoubt_page::PageId>>,
     pub(crate) cached_search_path: RefCell<Option<CachedSearchPath>>,
     pub(crate) resolved_roles: RefCell<ResolvedRoles>,
     /// The relations whose row types the session has used.
@@ -92,7 +92,7 @@ pub struct StatementState {
     /// Whether `LOAD 'pg_hint_plan'` has run.
     pub(crate) has_loaded_hint_plan: Cell<bool>,
     /// The text of the client's statement. Recorded only while the hint table is in use.
-    pub(crate) client_text: RefCell<Option<crate::hints::ClientText>>,
+    pub(crate) client_text: RefCell<Option<crate::hints::ClientQueryText>>,
     /// Whether the session has loaded or compiled PL/pgSQL.
     pub(crate) has_loaded_plpgsql: Cell<bool>,
     /// The generator behind `random()`.
@@ -119,7 +119,7 @@ impl StatementState {
             domain_constraints: RefCell::default(),
             table_descriptions: RefCell::default(),
             audit: settings.preloads_library("pgaudit").then(RefCell::default),
-            listed_buffers: RefCell::default(),
+            buffercache_pages: RefCell::default(),
             cached_search_path: RefCell::default(),
             resolved_roles: RefCell::default(),
             used_row_types: RefCell::default(),
@@ -270,7 +270,7 @@ impl<'s> Transaction<'s> {
     /// Whether a procedure called by the client may commit or roll back. It may not inside a transaction block, which
     /// only the client can end.
     pub fn may_end_transactions(self) -> bool {
-        !self.block.is_atomic() && self.state.call_depth.get() == 0
+        !self.block.is_client_transaction() && self.state.call_depth.get() == 0
     }
 
     /// Logs a notice or warning and sends it to the client, unless notices are suppressed.

@@ -14,7 +14,7 @@ use redoubt_analyze::{
 use redoubt_catalog::rows::PgTrigger;
 use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{DeferredEvents, Relations, RowEvaluator, RowTids, TriggerFiring};
+use redoubt_exec::{DeferredEvents, RowEvaluator, RowTids, SessionInterface, TriggerFiring};
 use redoubt_functions::types::RECORD;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc};
 use redoubt_sql::tree as ast;
@@ -188,7 +188,7 @@ impl Transaction<'_> {
         visit::params_to_columns(&mut expr);
         let columns = ROW_PARAMETER_NAMES
             .iter()
-            .zip(row_types(table))
+            .zip(when_condition_param_types(table))
             .map(|(name, type_oid)| Attribute::new(*name, type_oid));
         let evaluator = scope.compile(&expr, &TupleDesc::new(Vec::from_iter(columns)))?;
         Ok(WhenCondition { evaluator, reads_system_columns })
@@ -241,7 +241,7 @@ fn row_datum(table: &Relation, values: Option<&[Datum]>) -> Datum {
 /// and `new`.
 pub const ROW_PARAMETER_NAMES: &[&str] = &["old", "new", "old", "new"];
 
-fn row_types(table: &Relation) -> Vec<Oid> {
+fn when_condition_param_types(table: &Relation) -> Vec<Oid> {
     vec![table.class.reltype, table.class.reltype, RECORD, RECORD]
 }
 
@@ -290,7 +290,7 @@ pub fn analyze_when_condition(
         names: ROW_PARAMETER_NAMES[..2].iter().map(name).chain(system_rows).collect(),
         ..VariableNames::default()
     };
-    let params = Params::with_named_types(row_types(table), Arc::new(names));
+    let params = Params::with_named_types(when_condition_param_types(table), Arc::new(names));
     let context = AnalyzeContext { catalog: env.catalog, env, search_path, params };
     analyze_expression(raw, ParseExprKind::TriggerWhen, None, context)
 }

@@ -37,19 +37,21 @@ impl Transaction<'_> {
         let settings = self.settings.borrow();
         let sort_bytes = settings.int(Parameter::WorkMem) as usize * 1024;
         let hash_bytes = sort_bytes as f64 * settings.real(Parameter::HashMemMultiplier);
-        let file_bytes = u64::try_from(settings.int(Parameter::TempFileLimit)).ok().map(|kib| kib * 1024);
-        let statement_bytes = settings.int(Parameter::StatementMemory) as u64 * 1024;
+        let temp_file_limit_bytes =
+            u64::try_from(settings.int(Parameter::TempFileLimit)).ok().map(|kib| kib * 1024);
+        let statement_limit_bytes = settings.int(Parameter::StatementMemory) as u64 * 1024;
         let memory_bytes = match settings.int(Parameter::MemoryLimit) {
             0 => u64::MAX,
             kib => kib as u64 * 1024,
         };
         WorkLimits {
             sort_bytes,
-            hash_bytes: hash_bytes.min(usize::MAX as f64) as usize,
-            row_set_bytes: (statement_bytes / 2).min(memory_bytes / 8),
-            statement_bytes,
-            file_bytes,
-            result_file_bytes: file_bytes.and_then(|limit| self.result_file_limit_bytes(limit, memory_bytes)),
+            hash_limit_bytes: hash_bytes.min(usize::MAX as f64) as usize,
+            row_set_limit_bytes: (statement_limit_bytes / 2).min(memory_bytes / 8),
+            statement_limit_bytes,
+            temp_file_limit_bytes,
+            result_file_bytes: temp_file_limit_bytes
+                .and_then(|limit| self.result_file_limit_bytes(limit, memory_bytes)),
             space: self.state.work_space.clone(),
         }
     }

@@ -308,13 +308,13 @@ impl std::fmt::Debug for Backend {
 
 /// The registry of all backends.
 #[derive(Default)]
-pub(crate) struct Backends {
+pub(crate) struct BackendRegistry {
     slots: RwLock<Vec<Option<Arc<Backend>>>>,
     /// The bitmaps of the backends that may hold snapshots or fast-path locks. This lock is taken after `slots`.
     active_bitmaps: RwLock<Vec<Arc<ActiveBitmapWords>>>,
 }
 
-impl Backends {
+impl BackendRegistry {
     pub(crate) fn add(&self, pid: i32) -> Arc<Backend> {
         let mut slots = self.slots.write();
         let place = slots.iter().position(Option::is_none).unwrap_or_else(|| {

@@ -38,7 +38,7 @@ pub(crate) struct ChangeLog {
     space: Arc<Space>,
     /// Whether any replication slot exists. Each transaction checks this once, when it is assigned its ID.
     is_enabled: AtomicBool,
-    limit_pages: AtomicU64,
+    max_pages: AtomicU64,
     /// The state of the change log. A commit holds this lock while it is logged, so that the log is in commit LSN
     /// order.
     state: Mutex<ChangeLogState>,
@@ -134,7 +134,7 @@ impl TxnManager {
     pub fn set_change_log_limit(&self, bytes: Option<u64>) {
         self.inner
             .change_log
-            .limit_pages
+            .max_pages
             .store(bytes.unwrap_or(u64::MAX) / PAGE_BYTES as u64, Ordering::Relaxed);
     }
 
@@ -190,7 +190,7 @@ impl ChangeLog {
         Self {
             space,
             is_enabled: AtomicBool::new(false),
-            limit_pages: AtomicU64::new(u64::MAX),
+            max_pages: AtomicU64::new(u64::MAX),
             state: Mutex::default(),
         }
     }
@@ -201,10 +201,10 @@ impl ChangeLog {
         *state = ChangeLogState { ring: PageRing::open(&self.space)?, ..ChangeLogState::default() };
         for record in state.state_store.load_records(&self.space)? {
             match record {
-                state_store::Record::Slot(slot) => {
+                state_store::StateRecord::Slot(slot) => {
                     state.slots.insert(slot.definition.name.clone(), slot);
                 }
-                state_store::Record::Origin(origin) => {
+                state_store::StateRecord::Origin(origin) => {
                     state.origins.insert(origin.subscription, origin);
                 }
             }
@@ -218,7 +218,7 @@ impl ChangeLog {
 
     /// Decides whether a transaction writes its changes to the change log. Called when the transaction is assigned its
     /// ID.
-    pub(crate) fn begin(&self, backend: &Backend) {
+    pub(crate) fn decide_logging(&self, backend: &Backend) {
         backend.logs_changes.store(self.is_enabled.load(Ordering::SeqCst), Ordering::Relaxed);
     }
 
@@ -230,7 +230,7 @@ impl ChangeLog {
     }
 
     /// Discards the backend's pending changes when its transaction ends or is detached from its session.
-    pub(crate) fn end(&self, backend: &Backend, xids: &[Xid]) {
+    pub(crate) fn discard_pending(&self, backend: &Backend, xids: &[Xid]) {
         if !backend.logs_changes.load(Ordering::Relaxed) {
             return;
         }
@@ -287,7 +287,7 @@ impl ChangeLog {
         time_us: i64,
         append: impl FnOnce(&NewItem<'_>, &LoggedCommit) -> PgResult<Lsn>,
     ) -> PgResult<Lsn> {
-        let _deferred = redoubt_buffer::DeferredThrottle::begin();
+        let _deferred = redoubt_buffer::DeferThrottleGuard::begin();
         let (mut state, mut done) = (self.state.lock(), 0);
         // An error here aborts the transaction. A prepared transaction, whose commit may be retried, has no buffered
         // changes.
@@ -319,7 +319,7 @@ impl ChangeLog {
                 .map(|slot| slot.cursor.first_page)
                 .chain(state.first_page_by_running_xid.values().copied());
             let reuses = !needed.any(|page| page == oldest)
-                || state.ring().page_count() >= self.limit_pages.load(Ordering::Relaxed);
+                || state.ring().page_count() >= self.max_pages.load(Ordering::Relaxed);
             // These slots are invalidated regardless of the transaction's outcome.
             if reuses && state.slots.values().any(|slot| slot.cursor.first_page == oldest) {
                 mark_time(&self.space)?;

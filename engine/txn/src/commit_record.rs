@@ -6,7 +6,8 @@ use redoubt_page::{Op, Page, PatchTarget, RecordRef};
 
 use crate::manager::now_us;
 
-/// The minimum interval between the time marks (log records of the current time) that [`mark_time_coarsely`] writes.
+/// The minimum interval between the time marks (log records of the current time) that [`mark_time_unless_recent`]
+/// writes.
 const COARSE_TIME_MARK_INTERVAL_US: u64 = 100_000;
 
 /// Logs a time mark, which is a record of the current time. Call this before a non-transactional change, so that a
@@ -23,7 +24,7 @@ pub fn mark_time(space: &Space) -> PgResult<()> {
 ///
 /// # Errors
 /// Returns any error from the volume.
-pub fn mark_time_coarsely(space: &Space) -> PgResult<()> {
+pub fn mark_time_unless_recent(space: &Space) -> PgResult<()> {
     let time_us = now_us();
     if time_us.abs_diff(space.last_time_mark_us()) < COARSE_TIME_MARK_INTERVAL_US {
         Ok(())

@@ -31,10 +31,10 @@ const SPECIAL_BYTES: usize = ENTRIES_OFFSET + XIDS_PER_PAGE as usize * ENTRY_BYT
 /// The offset of the header page's second field: the first block used since commit timestamp tracking was turned on.
 /// The first field is the first tracked transaction ID (0 while tracking is off). The later fields describe the last
 /// commit.
-const FIRST_BLOCK_OFFSET: usize = 8;
-const LAST_XID_OFFSET: usize = 12;
-const LAST_ENTRY_OFFSET: usize = 20;
-const HEADER_BYTES: usize = LAST_ENTRY_OFFSET + ENTRY_BYTES;
+const HEADER_FIRST_BLOCK_OFFSET: usize = 8;
+const HEADER_LAST_XID_OFFSET: usize = 12;
+const HEADER_LAST_ENTRY_OFFSET: usize = 20;
+const HEADER_BYTES: usize = HEADER_LAST_ENTRY_OFFSET + ENTRY_BYTES;
 
 /// An upper bound on the encoded size of a `PatchBytes` redo operation, excluding its data.
 const PATCH_OVERHEAD_BYTES: usize = 8;
@@ -47,7 +47,7 @@ pub struct CommitTimestamp {
     /// The commit time, in microseconds since 2000-01-01.
     pub time_us: i64,
     /// The ID of the replication origin or subscription that the transaction came from, or 0 for a local transaction.
-    pub origin: u32,
+    pub origin_id: u32,
 }
 
 /// The replication origin of a session's transactions, if the session applies changes from another server.
@@ -72,7 +72,7 @@ pub struct TrackedCommits {
 pub(crate) struct TimestampTracker {
     period: TrackingPeriod,
     header: PinnedPage,
-    entries: Arc<Relation>,
+    entries_relation: Arc<Relation>,
     /// The number of most recent transaction IDs whose timestamps are retained.
     retained_xids: u64,
     extension_lock: Mutex<()>,
@@ -81,7 +81,7 @@ pub(crate) struct TimestampTracker {
 /// The timestamp data that a commit's mini-transaction must write.
 pub(crate) struct PendingTimestamp<'a> {
     tracker: &'a TimestampTracker,
-    page: PinnedPage,
+    entries_page: PinnedPage,
     /// The IDs of the transaction and of those subtransactions whose timestamps are on the same page.
     xids: &'a [Xid],
     timestamp: CommitTimestamp,
@@ -204,17 +204,17 @@ impl TimestampTracker {
         retained_xids: u64,
     ) -> PgResult<Self> {
         let open = |key| space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok);
-        let (entries, header) = (open(ENTRIES_RELATION_KEY)?, open(HEADER_RELATION_KEY)?);
+        let (entries_relation, header) = (open(ENTRIES_RELATION_KEY)?, open(HEADER_RELATION_KEY)?);
         let header = match header.nblocks() {
             0 => space.extend(&header, kinds::COMMIT_TIMESTAMP_HEADER, &[0; HEADER_BYTES])?.1,
             _ => space.pin(&header, 0)?,
         };
         let period = stored_period
-            .unwrap_or(TrackingPeriod { first_xid: next_xid.get(), first_block: entries.nblocks() });
+            .unwrap_or(TrackingPeriod { first_xid: next_xid.get(), first_block: entries_relation.nblocks() });
         if stored_period.is_none() {
             write_header(space, &header, Some(period))?;
         }
-        Ok(Self { period, header, entries, retained_xids, extension_lock: Mutex::new(()) })
+        Ok(Self { period, header, entries_relation, retained_xids, extension_lock: Mutex::new(()) })
     }
 
     /// Prepares the commit timestamps for a commit of `xids` (sorted, starting with the top-level transaction). Returns
@@ -240,7 +240,7 @@ impl TimestampTracker {
         }
         Ok(Some(PendingTimestamp {
             tracker: self,
-            page: self.pin_entry_page(space, first[0])?,
+            entries_page: self.pin_entry_page(space, first[0])?,
             xids: first,
             timestamp,
         }))
@@ -249,16 +249,16 @@ impl TimestampTracker {
     /// Pins the page for `xid`, creating it if necessary.
     fn pin_entry_page(&self, space: &Space, xid: Xid) -> PgResult<PinnedPage> {
         let block = self.period.block_for_xid(xid).ok_or_else(corrupt_page_error)?;
-        if block >= self.entries.nblocks() {
+        if block >= self.entries_relation.nblocks() {
             let _turn = self.extension_lock.lock();
-            while block >= self.entries.nblocks() {
+            while block >= self.entries_relation.nblocks() {
                 let mut special =
-                    self.period.first_xid_on_block(self.entries.nblocks()).to_le_bytes().to_vec();
+                    self.period.first_xid_on_block(self.entries_relation.nblocks()).to_le_bytes().to_vec();
                 special.resize(SPECIAL_BYTES, 0);
-                space.extend(&self.entries, kinds::COMMIT_TIMESTAMPS, &special)?;
+                space.extend(&self.entries_relation, kinds::COMMIT_TIMESTAMPS, &special)?;
             }
         }
-        let pin = space.pin(&self.entries, block)?;
+        let pin = space.pin(&self.entries_relation, block)?;
         let is_sound = self.period.page_matches_block(&pin.read(), block);
         if is_sound { Ok(pin) } else { Err(corrupt_page_error()) }
     }
@@ -285,13 +285,13 @@ impl PendingTimestamp<'_> {
     /// Writes the timestamp in `mtr`. The header stays latched until the commit is appended, so it always names the
     /// last commit in the log.
     pub(crate) fn add_to_mtr(&self, mtr: &mut Mtr<'_>) {
-        let mut last = [0; HEADER_BYTES - LAST_XID_OFFSET];
-        let (xid, entry) = last.split_at_mut(LAST_ENTRY_OFFSET - LAST_XID_OFFSET);
+        let mut last = [0; HEADER_BYTES - HEADER_LAST_XID_OFFSET];
+        let (xid, entry) = last.split_at_mut(HEADER_LAST_ENTRY_OFFSET - HEADER_LAST_XID_OFFSET);
         xid.copy_from_slice(&self.xids[0].get().to_le_bytes());
         entry.copy_from_slice(&self.timestamp.encode());
         let (header, target) = (mtr.latch(&self.tracker.header), PatchTarget::Special);
-        mtr.change(header, &Op::PatchBytes { target, offset: LAST_XID_OFFSET as u16, bytes: &last });
-        self.tracker.write_entries(mtr, &self.page, self.xids, self.timestamp);
+        mtr.change(header, &Op::PatchBytes { target, offset: HEADER_LAST_XID_OFFSET as u16, bytes: &last });
+        self.tracker.write_entries(mtr, &self.entries_page, self.xids, self.timestamp);
     }
 }
 
@@ -321,7 +321,7 @@ impl TrackingPeriod {
 
 impl CommitOrigin {
     pub(crate) fn to_commit_timestamp(self, local_time_us: i64) -> CommitTimestamp {
-        CommitTimestamp { time_us: self.time_us.unwrap_or(local_time_us), origin: self.id }
+        CommitTimestamp { time_us: self.time_us.unwrap_or(local_time_us), origin_id: self.id }
     }
 }
 
@@ -329,13 +329,13 @@ impl CommitTimestamp {
     fn encode(self) -> [u8; ENTRY_BYTES] {
         let mut entry = [0; ENTRY_BYTES];
         entry[..8].copy_from_slice(&self.time_us.to_le_bytes());
-        entry[8..].copy_from_slice(&self.origin.to_le_bytes());
+        entry[8..].copy_from_slice(&self.origin_id.to_le_bytes());
         entry
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (time_us, origin) = (u64_at(bytes, 0).cast_signed(), u32_at(bytes, 8));
-        (time_us != 0 || origin != 0).then_some(Self { time_us, origin })
+        let (time_us, origin_id) = (u64_at(bytes, 0).cast_signed(), u32_at(bytes, 8));
+        (time_us != 0 || origin_id != 0).then_some(Self { time_us, origin_id })
     }
 }
 
@@ -354,10 +354,12 @@ fn read_header(space: &Space) -> PgResult<Option<(TrackingPeriod, LastCommit)>> 
     if page.kind() != kinds::COMMIT_TIMESTAMP_HEADER || special.len() != HEADER_BYTES {
         return Err(corrupt_page_error());
     }
-    let period =
-        TrackingPeriod { first_xid: u64_at(special, 0), first_block: u32_at(special, FIRST_BLOCK_OFFSET) };
-    let last = CommitTimestamp::decode(&special[LAST_ENTRY_OFFSET..])
-        .map(|timestamp| (Xid::new(u64_at(special, LAST_XID_OFFSET)), timestamp));
+    let period = TrackingPeriod {
+        first_xid: u64_at(special, 0),
+        first_block: u32_at(special, HEADER_FIRST_BLOCK_OFFSET),
+    };
+    let last = CommitTimestamp::decode(&special[HEADER_LAST_ENTRY_OFFSET..])
+        .map(|timestamp| (Xid::new(u64_at(special, HEADER_LAST_XID_OFFSET)), timestamp));
     Ok((period.first_xid != 0).then_some((period, last)))
 }
 
@@ -365,8 +367,9 @@ fn read_header(space: &Space) -> PgResult<Option<(TrackingPeriod, LastCommit)>> 
 fn write_header(space: &Space, header: &PinnedPage, period: Option<TrackingPeriod>) -> PgResult<()> {
     let mut special = [0; HEADER_BYTES];
     if let Some(TrackingPeriod { first_xid, first_block }) = period {
-        special[..FIRST_BLOCK_OFFSET].copy_from_slice(&first_xid.to_le_bytes());
-        special[FIRST_BLOCK_OFFSET..LAST_XID_OFFSET].copy_from_slice(&first_block.to_le_bytes());
+        special[..HEADER_FIRST_BLOCK_OFFSET].copy_from_slice(&first_xid.to_le_bytes());
+        special[HEADER_FIRST_BLOCK_OFFSET..HEADER_LAST_XID_OFFSET]
+            .copy_from_slice(&first_block.to_le_bytes());
     }
     let mut mtr = space.pool().begin_mtr(1, PATCH_OVERHEAD_BYTES + HEADER_BYTES)?;
     let page = mtr.latch(header);

@@ -30,7 +30,7 @@ impl MonotonicLsn {
     }
 
     #[inline]
-    fn raise(&self, lsn: Lsn) {
+    fn raise_to(&self, lsn: Lsn) {
         if lsn > self.get() {
             self.0.fetch_max(lsn.get(), Ordering::Relaxed);
         }
@@ -67,7 +67,7 @@ impl Backend {
 
     /// Records that this connection depends on the commit at `lsn`. Its next snapshot waits until that is durable.
     pub fn depend_on_commit(&self, lsn: Lsn) {
-        self.dependencies.snapshot_barrier_lsn.raise(lsn);
+        self.dependencies.snapshot_barrier_lsn.raise_to(lsn);
         self.add_command_tag_dependency(lsn);
     }
 
@@ -75,8 +75,8 @@ impl Backend {
     /// client then wait until that commit is durable, but taking a snapshot does not.
     #[inline]
     pub fn depend_on_row_commit(&self, lsn: Lsn) {
-        self.dependencies.observed_commit_lsn.raise(lsn);
-        self.dependencies.row_commit_lsn.raise(lsn);
+        self.dependencies.observed_commit_lsn.raise_to(lsn);
+        self.dependencies.row_commit_lsn.raise_to(lsn);
     }
 
     /// Runs `change` as a blind write: a change to a row that is visible to the snapshot and whose values are not used
@@ -97,11 +97,11 @@ impl Backend {
     }
 
     pub(crate) fn add_command_tag_dependency(&self, lsn: Lsn) {
-        self.dependencies.observed_commit_lsn.raise(lsn);
-        self.dependencies.tag_dependency_lsn.raise(lsn);
+        self.dependencies.observed_commit_lsn.raise_to(lsn);
+        self.dependencies.tag_dependency_lsn.raise_to(lsn);
     }
 
     pub(crate) fn record_own_commit(&self, lsn: Lsn) {
-        self.dependencies.snapshot_barrier_lsn.raise(lsn);
+        self.dependencies.snapshot_barrier_lsn.raise_to(lsn);
     }
 }

@@ -55,7 +55,7 @@ pub use changes::{
     SlotStatus,
 };
 pub use combo::RowCommand;
-pub use commit_record::{commit_time_us, last_commit_time_us, mark_time, mark_time_coarsely};
+pub use commit_record::{commit_time_us, last_commit_time_us, mark_time, mark_time_unless_recent};
 pub use commit_timestamps::{CommitOrigin, CommitTimestamp, TrackedCommits};
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{CommitEffects, TxnOutcomes};

@@ -11,7 +11,7 @@ use redoubt_buffer::{Lsn, ReservedLimit, Space, TransactionOutcome};
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::active::HeldResource;
-use crate::backend::{Backend, Backends};
+use crate::backend::{Backend, BackendRegistry};
 use crate::changes::{ChangeLog, NewItem};
 use crate::commit_timestamps::TimestampTracker;
 use crate::exported::ExportedSnapshot;
@@ -36,15 +36,15 @@ const POSTGRES_EPOCH_OFFSET: Duration = Duration::from_secs(946_684_800);
 /// Manages the transactions of one volume. Cheap to clone.
 #[derive(Clone)]
 pub struct TxnManager {
-    pub(crate) inner: Arc<Handle>,
+    pub(crate) inner: Arc<AlignedStateRef>,
 }
 
 /// A reference to the transaction manager's state. It is aligned so that, when it is wrapped in another `Arc`, that
 /// `Arc`'s reference count gets its own cache line.
 #[repr(align(64))]
-pub(crate) struct Handle(Arc<TxnManagerState>);
+pub(crate) struct AlignedStateRef(Arc<TxnManagerState>);
 
-impl std::ops::Deref for Handle {
+impl std::ops::Deref for AlignedStateRef {
     type Target = TxnManagerState;
 
     #[inline]
@@ -58,7 +58,7 @@ pub(crate) struct TxnManagerState {
     pub(crate) status_log: StatusLog,
     pub(crate) commit_table: CommitTable,
     pub(crate) snapshot_gate: SnapshotGate,
-    pub(crate) backends: Arc<Backends>,
+    pub(crate) backends: Arc<BackendRegistry>,
     pub(crate) locks: LockManager,
     pub(crate) row_locks: RowLocks,
     pub(crate) conflict_graph: Mutex<ConflictGraph>,
@@ -68,7 +68,7 @@ pub(crate) struct TxnManagerState {
     /// and have a status page and an entry in the transaction table.
     assignable_xid_limit: AtomicU64,
     /// Held while `assignable_xid_limit` is raised.
-    extension_lock: Mutex<()>,
+    xid_limit_lock: Mutex<()>,
     pub(crate) change_log: ChangeLog,
     pub(crate) next_xid: AtomicU64,
     /// The settled watermark: all transactions with lower IDs have aborted or committed durably.
@@ -108,7 +108,7 @@ impl TxnManager {
     pub fn open_for_replica(space: Arc<Space>, settled: Xid) -> PgResult<Self> {
         let status_log = StatusLog::open(&space)?;
         let next = Xid::new(space.reserved_limit(ReservedLimit::Xid)).min(settled);
-        let backends = Arc::<Backends>::default();
+        let backends = Arc::<BackendRegistry>::default();
         let inner = TxnManagerState {
             change_log: ChangeLog::new(space.clone()),
             space,
@@ -122,7 +122,7 @@ impl TxnManager {
             prepared: PreparedTransactions::default(),
             exported_snapshots: parking_lot::RwLock::default(),
             assignable_xid_limit: AtomicU64::new(0),
-            extension_lock: Mutex::new(()),
+            xid_limit_lock: Mutex::new(()),
             next_xid: AtomicU64::new(next.get()),
             settled_watermark: AtomicU64::new(next.get()),
             watermark_lock: Mutex::new(()),
@@ -131,13 +131,13 @@ impl TxnManager {
             timestamp_tracker: OnceLock::new(),
             min_borrowable_lsn: AtomicU64::new(0),
         };
-        Ok(Self { inner: Arc::new(Handle(Arc::new(inner))) })
+        Ok(Self { inner: Arc::new(AlignedStateRef(Arc::new(inner))) })
     }
 
     /// Returns a handle for one session, so that its transactions and snapshots do not update a reference count shared
     /// with other sessions.
     pub fn clone_for_session(&self) -> Self {
-        Self { inner: Arc::new(Handle(self.inner.0.clone())) }
+        Self { inner: Arc::new(AlignedStateRef(self.inner.0.clone())) }
     }
 
     /// Registers a connection, with the process ID that is reported to its client.
@@ -271,11 +271,12 @@ impl TxnManager {
     pub fn horizon(&self) -> Horizon {
         let inner = &self.inner;
         let settled_watermark = Xid::new(inner.settled_watermark.load(Ordering::Acquire));
-        let (replica_lsn, xmin) = inner
+        let (oldest_replica_snapshot_lsn, xmin) = inner
             .replica_journal
             .get()
             .map_or((Lsn::MAX, settled_watermark), |journal| *journal.replica_horizon.lock());
-        let (mut lsn, mut xmin) = (inner.space.pool().vdl().min(replica_lsn), xmin.min(settled_watermark));
+        let (mut lsn, mut xmin) =
+            (inner.space.pool().vdl().min(oldest_replica_snapshot_lsn), xmin.min(settled_watermark));
         let directory = inner.commit_table.directory();
         // Prevent exports from being withdrawn meanwhile, since a snapshot could have been imported by a backend that
         // was already scanned.
@@ -290,7 +291,7 @@ impl TxnManager {
                 xmin = xmin.min(kept_xmin);
             }
         });
-        Horizon { txns: inner.clone(), lsn, xmin, settled_watermark, replica_lsn, directory }
+        Horizon { txns: inner.clone(), lsn, xmin, settled_watermark, oldest_replica_snapshot_lsn, directory }
     }
 
     /// Like [`TxnManager::horizon`], for a session's temporary tables, which no other session's snapshot reads.
@@ -352,16 +353,16 @@ impl TxnManager {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn sweep_relations(&self) -> PgResult<usize> {
+    pub fn free_dead_relations(&self) -> PgResult<usize> {
         self.inner.space.free_dead_relations(&mut self.outcome_resolver())
     }
 
-    /// Like [`TxnManager::sweep_relations`], but only for the oldest transactions; see
+    /// Like [`TxnManager::free_dead_relations`], but only for the oldest transactions; see
     /// [`Space::free_oldest_dead_relations`].
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn sweep_oldest_relations(&self) -> PgResult<usize> {
+    pub fn free_oldest_dead_relations(&self) -> PgResult<usize> {
         self.inner.space.free_oldest_dead_relations(&mut self.outcome_resolver())
     }
 
@@ -457,7 +458,7 @@ impl TxnManagerState {
             }
             _ => append(None)?,
         };
-        self.locks.record_commit(lsn);
+        self.locks.record_commit_lsn(lsn);
         Ok(lsn)
     }
 
@@ -489,7 +490,7 @@ impl TxnManagerState {
     pub(crate) fn release_resources(&self, backend: &Arc<Backend>, xids: &[Xid], lsn: Lsn) {
         backend.top_xid.store(0, Ordering::Release);
         backend.combo_commands.clear();
-        self.change_log.end(backend, xids);
+        self.change_log.discard_pending(backend, xids);
         self.row_locks.release_from_xid(backend, Xid::INVALID, self);
         self.locks.release_transaction(backend, lsn);
         self.locks.wake_transaction_waiters(xids);

@@ -69,7 +69,7 @@ impl ProgressParam {
 #[derive(Default)]
 pub struct Progress {
     command: AtomicU8,
-    relation: AtomicU32,
+    relation_oid: AtomicU32,
     params: [AtomicI64; PARAM_COUNT],
 }
 
@@ -96,8 +96,9 @@ impl Progress {
 
     /// Returns the OID of the command's relation and its progress parameters, if `command` is in progress.
     pub fn read_if_running(&self, command: Command) -> Option<(u32, [i64; PARAM_COUNT])> {
-        (self.command.load(Acquire) == command as u8)
-            .then(|| (self.relation.load(Relaxed), self.params.each_ref().map(|param| param.load(Relaxed))))
+        (self.command.load(Acquire) == command as u8).then(|| {
+            (self.relation_oid.load(Relaxed), self.params.each_ref().map(|param| param.load(Relaxed)))
+        })
     }
 }
 
@@ -122,7 +123,7 @@ impl Backend {
         initial_values
             .iter()
             .for_each(|(param, value)| progress.params[param.1 - 1].store((*value).into(), Relaxed));
-        progress.relation.store(relation, Relaxed);
+        progress.relation_oid.store(relation, Relaxed);
         progress.command.store(command as u8, Release);
         ProgressGuard(Some(self.clone()))
     }

@@ -31,7 +31,7 @@ const RELEASE_LSN_SLOT_COUNT: usize = 4096;
 
 /// One partition of the row lock table. Maps each [`RowTile`] (a fixed group of row positions) to the holders of locks
 /// in it, oldest first. No list is empty.
-type Shard = FxHashMap<RowTile, Vec<Holder>>;
+type Shard = FxHashMap<RowTile, Vec<TileHolder>>;
 
 /// The row lock modes, weakest first. Each mode implies those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
@@ -95,14 +95,14 @@ struct RowLockOwner {
 }
 
 /// The rows that one transaction has locked in one mode within one [`RowTile`] (a fixed group of row positions).
-struct Holder {
+struct TileHolder {
     owner: RowLockOwner,
     rows: Bitmap,
 }
 
 /// Iterates over the owners of the locks on one row version.
 struct RowLockOwnerIter<'a> {
-    holders: std::slice::Iter<'a, Holder>,
+    holders: std::slice::Iter<'a, TileHolder>,
     position: TilePosition,
 }
 
@@ -135,14 +135,14 @@ impl RowLocks {
         let mut shard = self.lock_shard(tile);
         let holders = shard.entry(tile).or_default();
         let (mut in_the_way, mut is_covered, mut own_rows) = (Vec::new(), false, None);
-        for Holder { owner, rows } in holders.iter_mut() {
+        for TileHolder { owner, rows } in holders.iter_mut() {
             if !rows.contains(place) {
                 if *owner == own {
                     own_rows = Some(rows);
                 }
             } else if owner.backend == own.backend {
                 is_covered |= owner.mode >= mode;
-            } else if owner.mode.conflicts_with(mode) && self.is_held(inner, key, *owner) {
+            } else if owner.mode.conflicts_with(mode) && self.is_owner_running(inner, key, *owner) {
                 in_the_way.push(owner.xid);
             }
         }
@@ -167,7 +167,9 @@ impl RowLocks {
     pub fn conflicting_lockers(&self, txn: &Txn, key: RowKey, mode: RowLockMode) -> Vec<Xid> {
         let (inner, own) = (&txn.manager().inner, txn.backend().id());
         let blocks = |owner: &RowLockOwner| {
-            owner.backend != own && owner.mode.conflicts_with(mode) && self.is_held(inner, key, *owner)
+            owner.backend != own
+                && owner.mode.conflicts_with(mode)
+                && self.is_owner_running(inner, key, *owner)
         };
         let in_the_way =
             self.with_owners(key, |owners| owners.filter(blocks).map(|owner| owner.xid).collect());
@@ -240,7 +242,7 @@ impl RowLocks {
     pub fn memory_bytes(&self) -> usize {
         let of_shard = |shard: &Shard| {
             let holders: usize = shard.values().map(Vec::capacity).sum();
-            shard.capacity() * size_of::<(RowTile, Vec<Holder>)>() + holders * size_of::<Holder>()
+            shard.capacity() * size_of::<(RowTile, Vec<TileHolder>)>() + holders * size_of::<TileHolder>()
         };
         self.shards.iter().map(|shard| of_shard(&shard.lock())).sum()
     }
@@ -259,18 +261,18 @@ impl RowLocks {
     }
 
     #[inline]
-    fn push_holder(&self, holders: &mut Vec<Holder>, owner: RowLockOwner, rows: Bitmap) {
+    fn push_holder(&self, holders: &mut Vec<TileHolder>, owner: RowLockOwner, rows: Bitmap) {
         if holders.is_empty() {
             // Most tiles never get a second holder.
             *holders = Vec::with_capacity(1);
             self.tile_count.fetch_add(1, Ordering::AcqRel);
         }
-        holders.push(Holder { owner, rows });
+        holders.push(TileHolder { owner, rows });
     }
 
     /// Whether a row lock's transaction is still running. If it has committed, records its commit LSN in
     /// `release_lsns`, as releasing the lock would.
-    fn is_held(&self, inner: &TxnManagerState, key: RowKey, owner: RowLockOwner) -> bool {
+    fn is_owner_running(&self, inner: &TxnManagerState, key: RowKey, owner: RowLockOwner) -> bool {
         match inner.commit_table.state(owner.xid) {
             Some(XidState::Running(_)) => return true,
             Some(XidState::Committed(lsn)) => self.record_release(key, owner.mode, lsn),
@@ -298,18 +300,18 @@ impl RowLocks {
 
     #[inline]
     fn release_lsns_for(&self, key: RowKey) -> &[AtomicU64; RowLockMode::ALL.len()] {
-        &self.release_lsns[hash(key) % RELEASE_LSN_SLOT_COUNT]
+        &self.release_lsns[shard_hash(key) % RELEASE_LSN_SLOT_COUNT]
     }
 
     #[inline]
     fn lock_shard(&self, tile: RowTile) -> MutexGuard<'_, Shard> {
-        self.shards[hash(tile) % SHARD_COUNT].lock()
+        self.shards[shard_hash(tile) % SHARD_COUNT].lock()
     }
 }
 
 /// Returns the upper half of a hash, since the shards' hash tables choose buckets by the lower half.
 #[inline]
-fn hash(value: impl Hash) -> usize {
+fn shard_hash(value: impl Hash) -> usize {
     (BuildHasherDefault::<FxHasher>::default().hash_one(value) >> 32) as usize
 }
 

@@ -77,7 +77,7 @@ pub(crate) struct SerializableTxn {
     is_released: AtomicBool,
     /// Whether the transaction is read-only and its snapshot can never become safe (free of the risk of serialization
     /// anomalies).
-    is_unsafe: AtomicBool,
+    has_unsafe_snapshot: AtomicBool,
 }
 
 impl SerializableTxn {
@@ -99,7 +99,7 @@ impl SerializableTxn {
             has_written: false.into(),
             is_doomed: false.into(),
             is_released: false.into(),
-            is_unsafe: false.into(),
+            has_unsafe_snapshot: false.into(),
         });
         graph.add_txn(&serial);
         serial
@@ -140,9 +140,9 @@ impl SerializableTxn {
         let mut graph = inner.conflict_graph.lock();
         match commit {
             Some(lsn) => graph.commit(self, lsn),
-            None => graph.release(self),
+            None => graph.stop_tracking(self),
         }
-        graph.clean_up(inner.space.pool().vdl());
+        graph.prune_after_txn_end(inner.space.pool().vdl());
     }
 
     fn pid(&self) -> i32 {
@@ -160,7 +160,7 @@ impl SerializableTxn {
 
     /// Whether it is known yet if the transaction's snapshot is safe.
     fn is_safety_known(&self) -> bool {
-        self.is_released.load(Ordering::SeqCst) || self.is_unsafe.load(Ordering::SeqCst)
+        self.is_released.load(Ordering::SeqCst) || self.has_unsafe_snapshot.load(Ordering::SeqCst)
     }
 
     fn doom(&self) {
@@ -261,7 +261,7 @@ impl Txn {
     /// Predicate locks on any other file of the table, such as a dropped index or a rewritten heap, are promoted to
     /// cover the whole table.
     #[inline]
-    pub fn declare_write_target(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
+    pub fn declare_files_to_write(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
         if let Some(serial) = self.serializable_state() {
             let current: Vec<_> = storage.collect();
             self.manager().inner.conflict_graph.lock().promote_locks_on_old_files(&serial, table, &current);
@@ -327,7 +327,7 @@ impl TxnManager {
     /// Returns all predicate locks that can still cause a conflict.
     pub fn predicate_locks(&self) -> Vec<PredicateLock> {
         let mut graph = self.inner.conflict_graph.lock();
-        graph.clean_up(self.inner.space.pool().vdl());
+        graph.prune_after_txn_end(self.inner.space.pool().vdl());
         graph.list_predicate_locks()
     }
 

@@ -12,7 +12,7 @@ use redoubt_buffer::Lsn;
 
 use crate::backend::Backend;
 use crate::combo::RowCommand;
-use crate::manager::Handle;
+use crate::manager::AlignedStateRef;
 use crate::serializable::SerializableTxn;
 use crate::status::StatusPageMissing;
 use crate::table::{ChunkDirectory, XidState};
@@ -30,7 +30,7 @@ pub struct Snapshot {
 }
 
 pub(crate) struct SnapshotData {
-    pub(crate) txns: Arc<Handle>,
+    pub(crate) txns: Arc<AlignedStateRef>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) lsn: Lsn,
     /// The volume durable LSN (VDL) when the snapshot was taken. The snapshot's `lsn` is higher only if it includes
@@ -198,7 +198,11 @@ impl Snapshot {
                 None => self.visibility_from_status_page(xid),
             };
         }
-        if xid.is_normal() { Ok(self.later_xid_visibility(xid)) } else { Ok(special_xid_visibility(xid)) }
+        if xid.is_normal() {
+            Ok(self.post_snapshot_xid_visibility(xid))
+        } else {
+            Ok(special_xid_visibility(xid))
+        }
     }
 
     /// Makes all further responses, even command tags, wait until every commit that the snapshot includes is durable.
@@ -228,7 +232,7 @@ impl Snapshot {
 
     /// Returns the visibility of an ID assigned after the snapshot was taken, which is visible only if it belongs to
     /// the snapshot's own transaction.
-    fn later_xid_visibility(&self, xid: Xid) -> XidVisibility {
+    fn post_snapshot_xid_visibility(&self, xid: Xid) -> XidVisibility {
         let own_first = self.shared.backend.top_xid.load(Ordering::Acquire);
         if own_first == 0 || xid.get() < own_first {
             return XidVisibility::Invisible;
@@ -325,13 +329,13 @@ impl std::fmt::Debug for Snapshot {
 /// removed.
 #[derive(Clone)]
 pub struct Horizon {
-    pub(crate) txns: Arc<Handle>,
+    pub(crate) txns: Arc<AlignedStateRef>,
     pub(crate) lsn: Lsn,
     pub(crate) xmin: Xid,
     /// Every transaction with a lower ID has ended, although some snapshots may not see that yet.
     pub(crate) settled_watermark: Xid,
     /// The LSN of the oldest snapshot on any read replica.
-    pub(crate) replica_lsn: Lsn,
+    pub(crate) oldest_replica_snapshot_lsn: Lsn,
     pub(crate) directory: Arc<ChunkDirectory>,
 }
 
@@ -350,7 +354,7 @@ impl Horizon {
     /// Whether an unlinked index page may be reused, because no search can still reach it. The page was unlinked at
     /// `lsn`, and `next_xid` was the next transaction ID at that time.
     pub fn may_recycle_index_page(&self, next_xid: Xid, lsn: Lsn) -> bool {
-        next_xid < self.xmin && lsn <= self.replica_lsn
+        next_xid < self.xmin && lsn <= self.oldest_replica_snapshot_lsn
     }
 
     /// Whether every current and future snapshot sees `xid` as committed.

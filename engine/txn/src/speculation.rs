@@ -13,13 +13,17 @@ pub struct SpeculativeInsertion<'a> {
     txn: &'a Txn,
     tag: LockTag,
     /// Whether this guard acquired the lock. A nested insertion shares the outer one's lock.
-    is_acquired: bool,
+    owns_lock: bool,
 }
 
 impl Drop for SpeculativeInsertion<'_> {
     fn drop(&mut self) {
-        if self.is_acquired {
-            self.txn.manager().locks().release_early(self.txn.backend(), self.tag, LockMode::Exclusive);
+        if self.owns_lock {
+            self.txn.manager().locks().release_before_txn_end(
+                self.txn.backend(),
+                self.tag,
+                LockMode::Exclusive,
+            );
         }
     }
 }
@@ -33,7 +37,7 @@ impl Txn {
     pub fn begin_speculative_insertion(&self) -> PgResult<SpeculativeInsertion<'_>> {
         let tag = LockTag::Speculation(self.xid_for_temporary_work()?);
         let outcome = self.lock(tag, LockMode::Exclusive, LockWait::Block)?;
-        Ok(SpeculativeInsertion { txn: self, tag, is_acquired: outcome == LockOutcome::Acquired })
+        Ok(SpeculativeInsertion { txn: self, tag, owns_lock: outcome == LockOutcome::Acquired })
     }
 
     /// Waits for the outcome of a row that `xid` has inserted: for the end of its speculative insertion if one is in
@@ -47,7 +51,7 @@ impl Txn {
         if !free {
             self.lock(tag, LockMode::Share, LockWait::Block)?;
         }
-        self.manager().locks().release_early(self.backend(), tag, LockMode::Share);
+        self.manager().locks().release_before_txn_end(self.backend(), tag, LockMode::Share);
         if free { self.wait_for_xid(xid) } else { Ok(()) }
     }
 }

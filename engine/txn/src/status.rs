@@ -204,7 +204,7 @@ fn status_access_error(block: BlockNo) -> PgError {
 }
 
 /// Whether one mini-transaction can record the commit of IDs ranging from `first` to `last`.
-pub(crate) fn fits_one_commit(first: Xid, last: Xid, has_timestamp: bool) -> bool {
+pub(crate) fn commit_fits_one_mtr(first: Xid, last: Xid, has_timestamp: bool) -> bool {
     let pages = block_for_xid(last) - block_for_xid(first) + 1;
     pages as usize + 2 + usize::from(has_timestamp) * PendingTimestamp::MTR_PAGE_COUNT <= MAX_MTR_PAGES
 }

@@ -93,11 +93,11 @@ impl ChunkDirectory {
 
 /// The in-memory table of the states of recent transactions.
 pub(crate) struct CommitTable {
-    stripes: Box<[Stripe]>,
+    stripes: Box<[DirectoryCopy]>,
 }
 
 #[repr(align(64))]
-struct Stripe(RwLock<Arc<ChunkDirectory>>);
+struct DirectoryCopy(RwLock<Arc<ChunkDirectory>>);
 
 impl CommitTable {
     /// Creates a table for transactions from `first` on. Earlier ones are looked up in the status pages.
@@ -106,7 +106,7 @@ impl CommitTable {
             ChunkDirectory { first_chunk: first.get() / XIDS_PER_CHUNK, chunks: vec![new_chunk()] };
         Self {
             stripes: (0..DIRECTORY_COPY_COUNT)
-                .map(|_| Stripe(RwLock::new(Arc::new(directory.clone()))))
+                .map(|_| DirectoryCopy(RwLock::new(Arc::new(directory.clone()))))
                 .collect(),
         }
     }
@@ -147,7 +147,7 @@ impl CommitTable {
     }
 
     /// Marks `xid` as running in `backend`. Returns false if another thread has already taken the ID.
-    pub(crate) fn try_assign(&self, xid: Xid, backend: BackendId) -> bool {
+    pub(crate) fn try_mark_running(&self, xid: Xid, backend: BackendId) -> bool {
         let running = RUNNING_FLAG | u64::from(backend.get());
         let take =
             |word: &AtomicU64| word.compare_exchange(0, running, Ordering::AcqRel, Ordering::Acquire).is_ok();

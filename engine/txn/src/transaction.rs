@@ -256,7 +256,7 @@ impl Txn {
     }
 
     /// Returns the command ID to store when the current command deletes or updates a row version that `xmin` inserted.
-    pub fn command_for_delete(&self, xmin: Xid, stored: RowCommand) -> RowCommand {
+    pub fn command_id_for_delete(&self, xmin: Xid, stored: RowCommand) -> RowCommand {
         let ended = self.command_for_write();
         if self.is_current_xid(xmin) {
             self.backend.combo_commands.make_combo_id(self.resolve_cmin(stored), ended)

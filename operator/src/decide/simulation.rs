@@ -57,30 +57,30 @@ struct ModelSlot {
 struct World {
     rng: Rng,
     bug: Option<Bug>,
-    now: u64,
+    now_tick: u64,
     desired: DesiredState,
     /// The pod template version in the spec, and the version that the StatefulSets currently have.
     template_versions: (u32, u32),
-    replicas: usize,
+    instance_replicas: usize,
     model_slots: Vec<ModelSlot>,
     members: Vec<Member>,
-    last_id: u16,
-    writer: Option<usize>,
-    history: ReportHistory,
+    last_member_id: u16,
+    writer_index: Option<usize>,
+    report_history: ReportHistory,
 }
 
 fn run(seed: u64, bug: Option<Bug>) -> CheckResult {
     let mut world = World::new(seed, bug);
-    while world.now < FAULTY_TICKS + HEALING_TICKS {
-        world.now += 1;
-        if world.now < FAULTY_TICKS {
+    while world.now_tick < FAULTY_TICKS + HEALING_TICKS {
+        world.now_tick += 1;
+        if world.now_tick < FAULTY_TICKS {
             world.inject_fault();
         }
         for index in 0..world.model_slots.len() {
             world.advance_pod(index)?;
         }
         if world.run_reconcile_pass()? == Step::Settled
-            && world.now > FAULTY_TICKS + FAILURE_DETECTION_TICKS
+            && world.now_tick > FAULTY_TICKS + FAILURE_DETECTION_TICKS
             && world.is_in_desired_state()
         {
             return Ok(());
@@ -109,20 +109,20 @@ impl World {
         Self {
             rng: Rng::with_seed(seed),
             bug,
-            now: 0,
+            now_tick: 0,
             desired: DesiredState { copies, readers: 1, is_restoring: false },
             template_versions: (0, 0),
-            replicas: 0,
+            instance_replicas: 0,
             model_slots: seats.map(place).collect(),
             members: Vec::new(),
-            last_id: 0,
-            writer: None,
-            history: ReportHistory::default(),
+            last_member_id: 0,
+            writer_index: None,
+            report_history: ReportHistory::default(),
         }
     }
 
     fn should_inject_fault(&mut self, one_in: u32) -> bool {
-        self.now < FAULTY_TICKS && self.rng.u32(..one_in) == 0
+        self.now_tick < FAULTY_TICKS && self.rng.u32(..one_in) == 0
     }
 
     fn serving_nodes(&self) -> usize {
@@ -136,8 +136,8 @@ impl World {
         self.serving_nodes() > self.desired.copies / 2
     }
 
-    fn stop(&mut self, index: usize, phase: Phase) {
-        self.writer.take_if(|writer| *writer == index);
+    fn stop_pod(&mut self, index: usize, phase: Phase) {
+        self.writer_index.take_if(|writer| *writer == index);
         if ![Phase::Absent, Phase::Terminating].contains(&self.model_slots[index].phase) {
             self.model_slots[index].phase = phase;
         }
@@ -150,18 +150,18 @@ impl World {
         match self.rng.u32(..250) {
             0..2 => self.template_versions.0 += 1,
             2..7 => self.desired.readers = self.rng.usize(..MAX_INSTANCES),
-            7..10 => self.stop(index, Phase::Starting),
-            10..13 => self.stop(index, Phase::Terminating),
+            7..10 => self.stop_pod(index, Phase::Starting),
+            10..13 => self.stop_pod(index, Phase::Terminating),
             13..15
                 if may_lose
                     && self.model_slots.iter().all(|place| place.claim != ClaimState::Terminating) =>
             {
                 (self.model_slots[index].claim, self.model_slots[index].member_id) = (ClaimState::Lost, None);
-                self.stop(index, Phase::Starting);
+                self.stop_pod(index, Phase::Starting);
             }
             15 if may_lose => self.model_slots[index].claim = ClaimState::Terminating,
             16 if self.rng.bool() => {
-                (0..self.model_slots.len()).for_each(|index| self.stop(index, Phase::Starting))
+                (0..self.model_slots.len()).for_each(|index| self.stop_pod(index, Phase::Starting))
             }
             _ => {}
         }
@@ -170,14 +170,14 @@ impl World {
     /// Simulates one tick of what Kubernetes and the server do to a pod without the operator.
     fn advance_pod(&mut self, index: usize) -> CheckResult {
         let is_wanted = self.model_slots[index].kind == MemberKind::Node
-            || self.model_slots[index].ordinal < self.replicas;
+            || self.model_slots[index].ordinal < self.instance_replicas;
         if !is_wanted {
-            self.stop(index, Phase::Terminating);
+            self.stop_pod(index, Phase::Terminating);
         }
         let (has_quorum, place) = (self.has_quorum(), &mut self.model_slots[index]);
         let is_namesake = |member: &Member| member.name.as_ref() == Some(&place.name);
         match place.phase {
-            Phase::Serving => place.served_at = Some(self.now),
+            Phase::Serving => place.served_at = Some(self.now_tick),
             _ if self.rng.u32(..3) == 0 => {}
             Phase::Terminating => place.phase = Phase::Absent,
             Phase::Absent if place.claim == ClaimState::Terminating => {
@@ -189,17 +189,17 @@ impl World {
                     if place.claim == ClaimState::Lost { ClaimState::Lost } else { ClaimState::Present };
             }
             Phase::Starting if place.claim == ClaimState::Present && place.member_id.is_none() => {
-                self.last_id += 1;
+                self.last_member_id += 1;
                 let state =
                     if self.members.iter().any(is_namesake) { NodeState::Spare } else { NodeState::Active };
                 let state = (place.kind == MemberKind::Node).then_some(state);
                 self.members.push(Member {
                     kind: place.kind,
-                    id: self.last_id,
+                    id: self.last_member_id,
                     name: Some(place.name.clone()),
                     state,
                 });
-                (place.member_id, place.served_at) = (Some(self.last_id), None);
+                (place.member_id, place.served_at) = (Some(self.last_member_id), None);
             }
             Phase::Starting if place.member_id.is_some() => {
                 self.members
@@ -223,7 +223,7 @@ impl World {
             _ => {}
         }
         if place.kind == MemberKind::Instance && place.phase == Phase::Serving && self.rng.bool() {
-            self.writer.get_or_insert(index);
+            self.writer_index.get_or_insert(index);
         }
         Ok(())
     }
@@ -232,7 +232,7 @@ impl World {
     /// serving.
     fn writer_report(&self) -> Writer {
         let segment = |place: &ModelSlot| {
-            let ready = place.served_at.is_some_and(|at| self.now <= at + FAILURE_DETECTION_TICKS);
+            let ready = place.served_at.is_some_and(|at| self.now_tick <= at + FAILURE_DETECTION_TICKS);
             Some(Segment { node: place.member_id?, segment: 0, scl: 1, ready })
         };
         let segments = self.model_slots[..self.desired.copies].iter().filter_map(segment).collect();
@@ -245,16 +245,16 @@ impl World {
 
     fn observe(&mut self) -> ObservedState {
         let has_report = !self.should_inject_fault(10);
-        let report = self.writer.filter(|_| has_report).map(|_| self.writer_report());
+        let report = self.writer_index.filter(|_| has_report).map(|_| self.writer_report());
         if let Some(report) = &report {
             let running = self
                 .model_slots
                 .iter()
                 .filter(|place| matches!(place.phase, Phase::Running | Phase::Serving));
             let at = Duration::from_secs(
-                self.now * if self.bug == Some(Bug::HistoryDoesNotAge) { 100 } else { 1 },
+                self.now_tick * if self.bug == Some(Bug::HistoryDoesNotAge) { 100 } else { 1 },
             );
-            self.history.record_sample(
+            self.report_history.record_sample(
                 at,
                 running.map(|place| place.container_id.to_string()).collect(),
                 report,
@@ -265,7 +265,7 @@ impl World {
                 (Phase::Terminating, ..) => Health::Terminating,
                 (Phase::Starting, ..) => Health::Down,
                 (_, MemberKind::Node, Some(report)) => {
-                    self.history.health(&place.container_id.to_string(), place.member_id, report)
+                    self.report_history.health(&place.container_id.to_string(), place.member_id, report)
                 }
                 (Phase::Serving, MemberKind::Instance, _) if has_report => Health::Serving,
                 (_, MemberKind::Instance, _) if has_report => Health::Behind,
@@ -278,14 +278,14 @@ impl World {
                 _ => health,
             };
             let revision = if place.template_version == self.template_versions.0 {
-                Revision::Current
+                PodRevision::Current
             } else {
-                Revision::Outdated
+                PodRevision::Outdated
             };
             let pod = (place.phase != Phase::Absent).then_some(Pod {
                 health,
                 revision,
-                is_writer: has_report && self.writer == Some(index),
+                is_writer: has_report && self.writer_index == Some(index),
             });
             let is_seen = pod.is_some()
                 || place.claim != ClaimState::Absent
@@ -300,14 +300,14 @@ impl World {
         };
         let slots = self.model_slots.iter().enumerate().filter_map(seat).collect();
         ObservedState {
-            instance_replicas: self.replicas,
+            instance_replicas: self.instance_replicas,
             slots,
             members: has_report.then(|| self.members.clone()),
         }
     }
 
     fn maybe_restart_operator(&mut self) -> bool {
-        self.should_inject_fault(60).then(|| self.history = ReportHistory::default()).is_some()
+        self.should_inject_fault(60).then(|| self.report_history = ReportHistory::default()).is_some()
     }
 
     fn run_reconcile_pass(&mut self) -> Result<Step, &'static str> {
@@ -316,17 +316,18 @@ impl World {
             return Ok(step);
         }
         self.template_versions.1 = self.template_versions.0;
-        self.replicas = if self.bug == Some(Bug::ScalesDownAtOnce) {
+        self.instance_replicas = if self.bug == Some(Bug::ScalesDownAtOnce) {
             self.desired.readers + 1
         } else {
             instance_replicas
         };
-        if self.writer.is_some_and(|writer| self.model_slots[writer].ordinal >= self.replicas) {
+        if self.writer_index.is_some_and(|writer| self.model_slots[writer].ordinal >= self.instance_replicas)
+        {
             return Err("the writer is scaled away");
         }
         let step = match (self.bug, step) {
             (Some(Bug::EvictsTheWriter), Step::SwitchOver(_)) => {
-                Step::Evict(self.model_slots[self.writer.unwrap()].name.clone())
+                Step::Evict(self.model_slots[self.writer_index.unwrap()].name.clone())
             }
             (Some(Bug::NeverDrains), Step::DrainNode(_)) => Step::Settled,
             (Some(Bug::RemovesTheMemberBeforeItsClaim), Step::DeleteClaim(name)) => {
@@ -349,10 +350,10 @@ impl World {
             Step::Settled | Step::Wait(_) => {}
             Step::Evict(name) | Step::DeletePod(name) => {
                 let (index, had_quorum) = (named(name), self.has_quorum());
-                if self.writer == Some(index) {
+                if self.writer_index == Some(index) {
                     return Err("the writer goes without a switchover");
                 }
-                self.stop(index, Phase::Terminating);
+                self.stop_pod(index, Phase::Terminating);
                 if had_quorum && !self.has_quorum() {
                     return Err("the write quorum is given up");
                 }
@@ -366,7 +367,7 @@ impl World {
                 }
                 self.model_slots[index].claim = ClaimState::Terminating;
             }
-            Step::SwitchOver(id) => self.writer = holder(id),
+            Step::SwitchOver(id) => self.writer_index = holder(id),
             Step::DrainNode(id) | Step::RemoveNode(id) if holder(id).is_some() => {
                 return Err("a copy is deleted");
             }

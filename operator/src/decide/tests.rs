@@ -9,7 +9,8 @@ fn observed_state(instances: usize, deviations: &str) -> ObservedState {
         (0..6).map(|n| (MemberKind::Node, n)).chain((0..instances).map(|n| (MemberKind::Instance, n)))
     {
         let name = format!("{:.1}{ordinal}", kind.label());
-        let mut pod = Pod { health: Health::Serving, revision: Revision::Current, is_writer: name == "i0" };
+        let mut pod =
+            Pod { health: Health::Serving, revision: PodRevision::Current, is_writer: name == "i0" };
         let state = (kind == MemberKind::Node).then_some(NodeState::Active);
         let mut member = Member { kind, id: ordinal as u16, name: Some(name.clone()), state };
         let (mut claim_state, mut has_pod) = (ClaimState::Present, true);
@@ -19,8 +20,8 @@ fn observed_state(instances: usize, deviations: &str) -> ObservedState {
             .filter(|(of, _)| name.starts_with(of));
         for word in own.flat_map(|(_, words)| words.split(' ')) {
             match word {
-                "old" => pod.revision = Revision::Outdated,
-                "other-formats" => pod.revision = Revision::IncompatibleFormats,
+                "old" => pod.revision = PodRevision::Outdated,
+                "other-formats" => pod.revision = PodRevision::IncompatibleFormats,
                 "down" => pod.health = Health::Down,
                 "behind" => pod.health = Health::Behind,
                 "unknown" => pod.health = Health::Unknown,
@@ -53,7 +54,7 @@ fn desired_with_readers(readers: usize) -> DesiredState {
 /// Checks the decisions for a cluster with two instances. Each row has the cluster's deviations from a healthy state,
 /// and the expected replica count and step.
 #[track_caller]
-fn check(readers: usize, rows: &[(&str, &str)]) {
+fn check_decisions(readers: usize, rows: &[(&str, &str)]) {
     for (deviations, expected) in rows {
         let Decision { instance_replicas, step, .. } =
             decide(desired_with_readers(readers), &observed_state(2, deviations));
@@ -63,7 +64,7 @@ fn check(readers: usize, rows: &[(&str, &str)]) {
 
 #[test]
 fn an_update_restarts_nodes_then_readers_then_the_writer() {
-    check(
+    check_decisions(
         1,
         &[
             ("n old, i old", "2 Evict(n0)"),
@@ -82,7 +83,7 @@ fn an_update_restarts_nodes_then_readers_then_the_writer() {
 
 #[test]
 fn a_bad_template_stops_at_one_pod_and_can_be_corrected() {
-    check(
+    check_decisions(
         1,
         &[
             ("n0 down, n1 old", "2 Wait(n0 to catch up)"),
@@ -96,7 +97,7 @@ fn a_bad_template_stops_at_one_pod_and_can_be_corrected() {
 
 #[test]
 fn a_lost_volume_is_replaced_while_the_others_have_a_quorum() {
-    check(
+    check_decisions(
         1,
         &[
             ("n2 lost", "2 DeleteClaim(n2)"),
@@ -114,7 +115,7 @@ fn a_lost_volume_is_replaced_while_the_others_have_a_quorum() {
 
 #[test]
 fn scaling_down_never_removes_the_writer() {
-    check(
+    check_decisions(
         0,
         &[
             ("i reader", "2 Wait(a writer)"),
@@ -130,7 +131,7 @@ fn scaling_down_never_removes_the_writer() {
 #[test]
 fn a_writer_without_readers_gets_one_for_its_update() {
     assert_eq!(decide(desired_with_readers(0), &observed_state(1, "i0 old")).instance_replicas, 2);
-    check(0, &[("i0 old", "2 SwitchOver(1)"), ("i0 old reader, i1 writer", "2 Evict(i0)")]);
+    check_decisions(0, &[("i0 old", "2 SwitchOver(1)"), ("i0 old reader, i1 writer", "2 Evict(i0)")]);
 }
 
 #[test]
@@ -153,6 +154,6 @@ fn incompatible_formats_stop_instances_and_then_nodes() {
         ("n gone, i gone", (true, 2)),
     ] {
         let decision = decide(desired_with_readers(1), &observed_state(2, deviations));
-        assert_eq!((decision.runs_nodes, decision.instance_replicas), expected, "{deviations}");
+        assert_eq!((decision.should_run_nodes, decision.instance_replicas), expected, "{deviations}");
     }
 }

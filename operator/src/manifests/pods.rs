@@ -26,7 +26,7 @@ const TASK_RESOURCES: [(&str, &str, &str); 2] = [("cpu", "50m", "500m"), ("memor
 
 /// A pod spec under construction, with its single container.
 struct PodSpec {
-    pod: Value,
+    pod_json: Value,
     container: Value,
 }
 
@@ -108,7 +108,7 @@ impl Manifests<'_> {
         ))
     }
 
-    pub fn release_origin_task(&self) -> Option<Value> {
+    pub fn release_source_snapshot_task(&self) -> Option<Value> {
         let (archive, folder) = self.record.origin.as_ref()?;
         let name = self.record.progress.origin_snapshot.as_deref()?;
         // Before release 0.6.0, `backup release` takes no name argument.
@@ -120,9 +120,9 @@ impl Manifests<'_> {
     pub(super) fn node_pod(&self, zone: usize) -> Value {
         let mut node = self.member_pod(MemberKind::Node, &["node", "-D", DATA_DIRECTORY]);
         node.add_option("zone", self.record.spec.zone_letters().get(zone));
-        node.pod["readinessGates"] = json!([{ "conditionType": CAUGHT_UP_GATE }]);
+        node.pod_json["readinessGates"] = json!([{ "conditionType": CAUGHT_UP_GATE }]);
         if let Some(name) = self.record.zones.get(zone) {
-            node.pod["nodeSelector"][TOPOLOGY_ZONE_LABEL] = json!(name);
+            node.pod_json["nodeSelector"][TOPOLOGY_ZONE_LABEL] = json!(name);
         }
         node.finish()
     }
@@ -132,7 +132,7 @@ impl Manifests<'_> {
         if let Some(mut first) = self.restore_container() {
             first.container["name"] = json!("origin");
             pod["initContainers"] = json!([first.container]);
-            first.pod["volumes"]
+            first.pod_json["volumes"]
                 .as_array()
                 .into_iter()
                 .flatten()
@@ -152,7 +152,7 @@ impl Manifests<'_> {
         instance.container["lifecycle"] = json!({ "preStop": { "exec": { "command": hand_over } } });
         // This is an environment variable because release 0.4.0 would reject the command-line option.
         instance.add_env_var("REDOUBT_DRAIN_SECONDS", json!({ "value": DRAIN_SECONDS.to_string() }));
-        instance.pod["terminationGracePeriodSeconds"] = json!(INSTANCE_GRACE_SECONDS);
+        instance.pod_json["terminationGracePeriodSeconds"] = json!(INSTANCE_GRACE_SECONDS);
         // There is no liveness probe, because the router replaces an instance that hangs.
         instance.container["readinessProbe"] = json!({ "httpGet": { "path": "/readyz", "port": "metrics" }, "periodSeconds": 2, "timeoutSeconds": 5 });
         if let Some(secret) = &spec.tls_secret {
@@ -213,7 +213,7 @@ impl Manifests<'_> {
         {
             let selector = json!({ "matchLabels": self.labels(kind.label()) });
             let spread = json!({ "topologyKey": key, "maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": selector });
-            push_unique(&mut member.pod["topologySpreadConstraints"], spread);
+            push_unique(&mut member.pod_json["topologySpreadConstraints"], spread);
         }
         self.grant_cluster_access(&mut member);
         member
@@ -221,8 +221,8 @@ impl Manifests<'_> {
 
     /// Gives a pod access to the cluster's metadata and master keys.
     fn grant_cluster_access(&self, pod: &mut PodSpec) {
-        pod.pod["serviceAccountName"] = json!(self.cluster.child_name("member"));
-        pod.pod["automountServiceAccountToken"] = json!(true);
+        pod.pod_json["serviceAccountName"] = json!(self.cluster.child_name("member"));
+        pod.pod_json["automountServiceAccountToken"] = json!(true);
         self.mount_master_keys(pod);
     }
 
@@ -242,7 +242,7 @@ impl Manifests<'_> {
             Some(profile) => json!({ "type": "Localhost", "localhostProfile": profile }),
             None => json!({ "type": "RuntimeDefault" }),
         };
-        let pod = json!({
+        let pod_json = json!({
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "imagePullSecrets": Value::from_iter(spec.image_pull_secrets.iter().map(|name| json!({ "name": name }))),
@@ -263,7 +263,7 @@ impl Manifests<'_> {
                 "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] },
             },
         });
-        let mut pod = PodSpec { pod, container };
+        let mut pod = PodSpec { pod_json, container };
         pod.mount("tmp", "/tmp", json!({ "emptyDir": {} }));
         pod
     }
@@ -271,7 +271,7 @@ impl Manifests<'_> {
     /// Returns the pod of a one-off task. It is scheduled like an instance, but requests fewer resources so that it
     /// fits next to the instances.
     fn task_pod(&self, suffix: &str, mut pod: PodSpec) -> Value {
-        pod.pod["restartPolicy"] = json!("OnFailure");
+        pod.pod_json["restartPolicy"] = json!("OnFailure");
         pod.container["resources"] = self.task_resources(matches!(suffix, "import" | "cutover"));
         let mut task = self.owned_object("v1", "Pod", suffix, json!({ "spec": pod.finish() }));
         task["metadata"]["labels"] = self.labels("task");
@@ -307,7 +307,7 @@ impl Manifests<'_> {
         pod.add_option("from", Some(archive.location(folder)));
         pod.add_archive_access(archive);
         if archive.uses_service_account_role() {
-            pod.pod["serviceAccountName"] = json!(self.cluster.child_name("member"));
+            pod.pod_json["serviceAccountName"] = json!(self.cluster.child_name("member"));
         }
         self.mount_master_keys(&mut pod);
         let mut task = self.task_pod(suffix, pod);
@@ -340,7 +340,7 @@ impl PodSpec {
 
     fn mount(&mut self, name: &str, path: &str, mut source: Value) {
         source["name"] = json!(name);
-        push_unique(&mut self.pod["volumes"], source);
+        push_unique(&mut self.pod_json["volumes"], source);
         push_unique(&mut self.container["volumeMounts"], json!({ "name": name, "mountPath": path }));
     }
 
@@ -359,8 +359,8 @@ impl PodSpec {
     }
 
     fn finish(mut self) -> Value {
-        self.pod["containers"] = json!([self.container]);
-        self.pod
+        self.pod_json["containers"] = json!([self.container]);
+        self.pod_json
     }
 }
 

@@ -61,7 +61,9 @@ fn a_clone_on_demand_copies_nothing_and_releases_its_hold() {
         record.progress.origin_snapshot = Some("s".into());
         let instances = with_manifests(&record, |manifests| manifests.stateful_sets(true, 1)[3].to_string());
         assert_eq!(instances.contains("--on-demand"), is_on_demand);
-        let task = with_manifests(&record, |manifests| manifests.release_origin_task()).unwrap().to_string();
+        let task = with_manifests(&record, |manifests| manifests.release_source_snapshot_task())
+            .unwrap()
+            .to_string();
         assert!(task.contains(release), "{task}");
     }
 }
@@ -125,7 +127,7 @@ fn cleanup_tasks_access_an_archive_as_the_members_do() {
             (own.spec.archive.clone().zip(Some("old".into())), Some("s".into()));
         for record in [own, clone] {
             let task = with_manifests(&record, |manifests| {
-                manifests.destroy_archive_task().or(manifests.release_origin_task())
+                manifests.destroy_archive_task().or(manifests.release_source_snapshot_task())
             })
             .unwrap();
             assert_eq!(task["spec"]["serviceAccountName"], account);

@@ -21,7 +21,7 @@ impl ReconcilePass<'_> {
         let (spec, mut passwords) = (self.record.spec.clone(), BTreeMap::new());
         for role in spec.all_roles().into_iter().filter(Role::can_log_in) {
             let password = self.password(&role).await?;
-            self.apply(vec![self.manifests().connection_secret(&role, &password)]).await?;
+            self.apply_objects(vec![self.manifests().connection_secret(&role, &password)]).await?;
             passwords.insert(role.name, password);
         }
         let contents =
@@ -86,7 +86,7 @@ impl ReconcilePass<'_> {
     /// Records the name of the snapshot or retention hold that keeps a clone's data in its source's archive. The name
     /// is needed to release that data after the clone's last member is gone. A clone made from an existing snapshot
     /// normally has nothing to record. If such a clone reads its pages on demand, it has a retention hold.
-    pub(super) async fn record_origin_snapshot(&mut self) -> Result {
+    pub(super) async fn record_source_snapshot(&mut self) -> Result {
         let spec = &self.record.spec;
         let has_one = spec.is_clone()
             && spec.restore_source().is_some_and(|origin| origin.snapshot.is_none() || origin.on_demand);
@@ -113,7 +113,7 @@ impl ReconcilePass<'_> {
                 // The writer releases the hold only after the command has returned. By then its pod may have been
                 // restarted without access to the source's archive, so release it here.
                 if self.record.spec.is_clone_on_demand() {
-                    self.release_origin().await?;
+                    self.release_source_snapshot().await?;
                 }
                 self.record.origin = None;
                 self.publish_event("Detached", "the clone no longer needs its source").await;
@@ -125,8 +125,8 @@ impl ReconcilePass<'_> {
     }
 
     /// Releases the snapshot or retention hold that keeps this clone's data in its source's archive.
-    pub(super) async fn release_origin(&self) -> Result {
-        let Some(task) = self.manifests().release_origin_task() else { return Ok(()) };
+    pub(super) async fn release_source_snapshot(&self) -> Result {
+        let Some(task) = self.manifests().release_source_snapshot_task() else { return Ok(()) };
         match self.namespace.run_task(&task).await {
             // The source's archive may no longer exist, which must not block this Cluster forever.
             Err(Error::Refused(why)) => self.publish_event("SnapshotLeft", &why).await,

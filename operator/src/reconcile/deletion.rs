@@ -38,7 +38,7 @@ impl ReconcilePass<'_> {
             // Nodes stop last, so that the writer can finish archiving.
             let has_instances =
                 self.view.pods.values().any(|pod| member_kind(pod) == Some(MemberKind::Instance));
-            self.apply(self.manifests().stateful_sets(has_instances, 0)).await?;
+            self.apply_objects(self.manifests().stateful_sets(has_instances, 0)).await?;
             return Err(Error::Waiting("waiting for all members to stop".into()));
         }
         if self.cluster.spec.deletion_policy == DeletionPolicy::DeleteAll {
@@ -61,7 +61,7 @@ impl ReconcilePass<'_> {
         for claim in self.view.claims.values() {
             self.namespace.delete(claim).await?;
         }
-        self.release_origin().await?;
+        self.release_source_snapshot().await?;
         let is_retained = |account: &ServiceAccount| {
             account.owner_references().is_empty()
                 && account.labels().get(CLUSTER_LABEL) == Some(&self.cluster.name_any())

@@ -3,7 +3,7 @@
 use super::ReconcilePass;
 use crate::decide::{DesiredState, Health, MemberKind, ObservedState, Step, decide};
 use crate::error::{Error, Result};
-use crate::kubernetes::{delete_by_uid, redoubt_command};
+use crate::kubernetes::{delete_params_for_uid, redoubt_command};
 use crate::manifests::{CAUGHT_UP_GATE, ROLE_LABEL};
 use crate::observe::{has_condition, member_kind, running_container_id, startup_failure};
 use crate::report::{Report, Role};
@@ -38,13 +38,13 @@ impl ReconcilePass<'_> {
 
     pub(super) async fn observe_cluster(&mut self) -> Result {
         self.list_members().await?;
-        let at = self.operator.started.elapsed();
+        let at = self.operator.started_at.elapsed();
         self.view.report = self.fetch_report().await;
         self.cache.last_reporting_pod = self.any_member_pod().ok();
         if let Some(writer) = self.view.report().and_then(Report::writer) {
             let containers =
                 self.view.pods.values().filter_map(running_container_id).map(String::from).collect();
-            self.cache.history.record_sample(at, containers, writer);
+            self.cache.report_history.record_sample(at, containers, writer);
             self.record.progress.postgres_version = writer.postgres_version;
             self.record.origin.take_if(|_| !self.record.spec.is_clone());
         }
@@ -52,7 +52,7 @@ impl ReconcilePass<'_> {
     }
 
     pub(super) async fn reconcile_members(&mut self) -> Result {
-        self.apply(self.manifests().supporting_objects()).await?;
+        self.apply_objects(self.manifests().supporting_objects()).await?;
         if !self.record.progress.is_initialized {
             self.namespace.run_task(&self.manifests().init_task()).await?;
             self.record.progress.is_initialized = true;
@@ -65,8 +65,11 @@ impl ReconcilePass<'_> {
             DesiredState { copies: spec.copies as usize, readers: spec.readers as usize, is_restoring },
             &observed,
         );
-        self.mark_pods(&observed).await?;
-        self.apply(self.manifests().stateful_sets(decision.runs_nodes, decision.instance_replicas)).await?;
+        self.set_pod_gates_and_labels(&observed).await?;
+        self.apply_objects(
+            self.manifests().stateful_sets(decision.should_run_nodes, decision.instance_replicas),
+        )
+        .await?;
         self.execute_step(decision.step).await
     }
 
@@ -114,7 +117,7 @@ impl ReconcilePass<'_> {
     }
 
     /// Sets the readiness gate on node pods, which the disruption budget counts, and the role label on instance pods.
-    async fn mark_pods(&self, observed: &ObservedState) -> Result {
+    async fn set_pod_gates_and_labels(&self, observed: &ObservedState) -> Result {
         for seat in &observed.slots {
             let is_known = !seat.has_health(Health::Unknown) && !seat.has_health(Health::Terminating);
             let Some(pod) = self.view.pods.get(&seat.name).filter(|_| is_known) else { continue };
@@ -161,7 +164,7 @@ impl ReconcilePass<'_> {
             }
             Step::Evict(pod) => {
                 let parameters = EvictParams {
-                    delete_options: Some(delete_by_uid(&self.view.pods[&pod])),
+                    delete_options: Some(delete_params_for_uid(&self.view.pods[&pod])),
                     ..EvictParams::default()
                 };
                 self.namespace.api::<Pod>().evict(&pod, &parameters).await?;

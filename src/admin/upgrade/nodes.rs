@@ -96,7 +96,7 @@ pub(crate) fn watch_requests(metadata: Arc<dyn MetadataStore>, node: u16) -> Res
             std::thread::park_timeout(if is_under_way { 5 * POLL_INTERVAL } else { IDLE_POLL_INTERVAL });
         }
     };
-    std::thread::Builder::new().name("redoubt-upgrade".into()).spawn(watch).map_err(Error::Threads)?;
+    std::thread::Builder::new().name("redoubt-upgrade".into()).spawn(watch).map_err(Error::ThreadSpawn)?;
     Ok(is_upgraded)
 }
 

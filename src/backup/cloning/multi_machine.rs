@@ -57,7 +57,7 @@ pub(super) fn create_volume(
     let (name, metadata) = (format!("{SNAPSHOT_PREFIX}{:016x}", machine.cluster), machine.open_store()?);
     let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: lsn };
     reservation::fill_reserved_volume(data, &place, new, |volume| {
-        let held = origin.publish(&dir.join(ORIGIN_DIR), &name)?;
+        let held = origin.publish_to_archive(&dir.join(ORIGIN_DIR), &name)?;
         let snapshot = (!is_snapshot && held.is_none()).then(|| name.clone());
         let shared = OriginRecord { archive: place.clone(), snapshot, held, lsn: lsn.get(), state };
         if shared.held.is_none() {
@@ -91,7 +91,7 @@ pub(crate) fn is_clone_snapshot(snapshot: &str) -> bool {
 
 /// Builds an instance's local copy of the clone's origin (the data shared with the parent), if the volume needs it and
 /// the instance does not have it yet.
-pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
+pub(crate) fn fetch_clone_origin(cluster: &Cluster) -> Result<()> {
     let (dir, shared) = (&cluster.directory, VolumeReservation::read(&*cluster.metadata()?)?.origin);
     let (folder, unfinished) = (dir.join(ORIGIN_DIR), dir.join("unfinished-origin"));
     let is_missing =

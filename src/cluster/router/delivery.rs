@@ -95,12 +95,13 @@ impl Router {
             RouterCall::Tasks(run) => self.send_to(run, &RouterMessage::Tasks, files),
             RouterCall::Warm(run) => self.send_to(run, &RouterMessage::Warm, files),
             RouterCall::Client { run, ends, router } => {
-                self.is_serving(run) && self.send_to(run, &RouterMessage::Client { ends, router }, files)
+                self.is_instance_serving(run)
+                    && self.send_to(run, &RouterMessage::Client { ends, router }, files)
             }
             RouterCall::Cancel { run, pid, secret } => {
                 self.send_to(run, &RouterMessage::Cancel { pid, secret }, &[])
             }
-            RouterCall::StepDown { run, successor } => self.step_down(run, successor),
+            RouterCall::StepDown { run, successor } => self.step_down_instance(run, successor),
         }
     }
 
@@ -124,12 +125,12 @@ impl Router {
             FailureRecipient::Client { address, since_ms }
                 if self.now_ms > since_ms + self.failover_wait_ms =>
             {
-                self.addresses[address].reject(&files[0]);
+                self.endpoints[address].reject(&files[0]);
             }
-            FailureRecipient::Client { address, since_ms } => {
-                let waiting = &mut self.addresses[address].waiting;
-                let at = waiting.partition_point(|client| client.since_ms <= since_ms);
-                waiting.insert(at, WaitingClient { files, since_ms, instance: None });
+            FailureRecipient::Client { address, since_ms: waiting_since_ms } => {
+                let waiting = &mut self.endpoints[address].waiting;
+                let at = waiting.partition_point(|client| client.waiting_since_ms <= waiting_since_ms);
+                waiting.insert(at, WaitingClient { files, waiting_since_ms, assigned_instance: None });
             }
         }
     }
@@ -165,17 +166,17 @@ impl Router {
     pub(super) fn route_clients(&mut self) {
         let mut serving: Vec<Member> = self.serving_instances().collect();
         serving.sort_by_key(|member| member.id);
-        for address in &mut self.addresses {
+        for address in &mut self.endpoints {
             address.accept(self.now_ms);
             if self.last_drain_sent_ms.is_some() {
                 address.reject_new_clients();
             }
             address.assign_instances(&Vec::from_iter(&serving));
-            address.reject_older_than(self.now_ms.saturating_sub(self.failover_wait_ms));
+            address.reject_arrived_before(self.now_ms.saturating_sub(self.failover_wait_ms));
         }
         for member in serving {
-            let mut clients = self.addresses.iter().flat_map(|address| &address.waiting);
-            if clients.any(|client| client.instance == Some(member.id)) {
+            let mut clients = self.endpoints.iter().flat_map(|address| &address.waiting);
+            if clients.any(|client| client.assigned_instance == Some(member.id)) {
                 match self.connections.get_mut(&member.run) {
                     Some(local) => {
                         local.has_pending_client_offer = local.has_pending_client_offer
@@ -193,10 +194,11 @@ impl Router {
         };
         // Moved sessions are delivered one at a time and in order, because those that use LISTEN come first.
         let mut sessions = Vec::new();
-        for (at, address) in self.addresses.iter_mut().enumerate() {
-            let (taken, left) = address.waiting.drain(..).partition(|client| client.instance == Some(to.id));
+        for (at, address) in self.endpoints.iter_mut().enumerate() {
+            let (taken, left) =
+                address.waiting.drain(..).partition(|client| client.assigned_instance == Some(to.id));
             address.waiting = left;
-            for WaitingClient { files, since_ms, .. } in taken {
+            for WaitingClient { files, waiting_since_ms, .. } in taken {
                 let is_new = files.len() == 1;
                 // This fails if the client has gone. A moved session already has its addresses, and the instance
                 // expects it in any case.
@@ -206,7 +208,7 @@ impl Router {
                 if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&files[0])) {
                     tracing::warn!(%error, "could not enable TCP keepalives");
                 }
-                let on_failure = FailureRecipient::Client { address: at, since_ms };
+                let on_failure = FailureRecipient::Client { address: at, since_ms: waiting_since_ms };
                 let parcel = OutgoingCall {
                     call: RouterCall::Client { run: to.run, ends, router: Some(self.id) },
                     files,
@@ -222,11 +224,11 @@ impl Router {
         let id = self.serving_instances().find(|member| member.run == key).map(|member| member.id);
         let Some(local) = self.connections.get_mut(&key) else { return };
         local.has_pending_client_offer = false;
-        for address in self.addresses.iter_mut().filter(|_| id.is_some()) {
+        for address in self.endpoints.iter_mut().filter(|_| id.is_some()) {
             let mut room = MAX_CLIENTS_PER_OFFER;
             address.waiting.retain(|client| {
                 let is_taken = room > 0
-                    && client.instance == id
+                    && client.assigned_instance == id
                     && local
                         .link
                         .send(&RouterMessage::Client { ends: None, router: None }, &client.files)
@@ -237,7 +239,7 @@ impl Router {
         }
     }
 
-    fn is_serving(&self, run: u64) -> bool {
+    fn is_instance_serving(&self, run: u64) -> bool {
         self.serving_instances().any(|member| member.run == run)
     }
 }

@@ -40,7 +40,7 @@ impl Router {
             self.broadcast(&RouterMessage::Drain { router: None });
         }
         let is_drained = self.connections.values().all(|local| local.member.is_none() || local.is_drained)
-            && self.addresses.iter().all(|address| address.waiting.is_empty())
+            && self.endpoints.iter().all(|address| address.waiting.is_empty())
             && self.peers.as_ref().is_none_or(|peers| !peers.has_proxied_clients());
         self.control_flags.is_drained.store(is_drained, Ordering::SeqCst);
     }

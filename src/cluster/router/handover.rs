@@ -65,7 +65,7 @@ impl Router {
     pub(super) fn prepare_handover(&mut self, inbox: &Inbox) -> bool {
         let limit = *self.control_flags.handover_timeout.lock();
         if !self.is_suspending {
-            let Some(limit) = limit.filter(|_| self.is_quiescent()) else { return false };
+            let Some(limit) = limit.filter(|_| self.is_ready_for_handover()) else { return false };
             self.peers.iter().for_each(|peers| peers.suspend(limit));
             self.is_suspending = true;
         }
@@ -73,12 +73,12 @@ impl Router {
             return false;
         }
         inbox.drain().for_each(|event| self.on_event(event));
-        self.is_suspending = self.is_quiescent();
+        self.is_suspending = self.is_ready_for_handover();
         self.peers.iter().filter(|_| !self.is_suspending).for_each(|peers| peers.resume());
         self.is_suspending
     }
 
-    fn is_quiescent(&self) -> bool {
+    fn is_ready_for_handover(&self) -> bool {
         let is_steady = |(key, local): (&u64, &LocalConnection)| {
             !local.is_expelled
                 && local.pending_switchover.is_none()
@@ -88,7 +88,7 @@ impl Router {
         !self.is_store_down
             && self.pending_role_change_count == 0
             && self.connections.iter().all(is_steady)
-            && !self.addresses.iter().any(ClientEndpoint::has_sessions_awaiting_reader)
+            && !self.endpoints.iter().any(ClientEndpoint::has_sessions_awaiting_reader)
             && self.peers.as_ref().is_none_or(|peers| !peers.has_peer_suspended_sockets())
     }
 
@@ -96,7 +96,7 @@ impl Router {
         let (mut files, mut listeners, mut waiting, mut carried) =
             (HandoverFiles::default(), Vec::new(), Vec::new(), Vec::new());
         let others = self.recent_gossip().map(|said| (said.router, said.clone())).collect();
-        for (sockets, clients) in self.addresses.into_iter().map(ClientEndpoint::into_sockets) {
+        for (sockets, clients) in self.endpoints.into_iter().map(ClientEndpoint::into_sockets) {
             listeners.extend(files.add_all(sockets));
             waiting.push(clients.into_iter().map(|client| files.add_all(client.files)).collect());
         }
@@ -145,13 +145,13 @@ impl Router {
 
     /// Restores the handed-over state into a router that has not run yet. Returns the listening socket on which
     /// instances join.
-    pub(super) fn take_over(&mut self, left: Handover, files: &mut HandoverFiles) -> Result<OwnedFd> {
-        for (address, clients) in self.addresses.iter_mut().zip(left.waiting) {
+    pub(super) fn restore_handover(&mut self, left: Handover, files: &mut HandoverFiles) -> Result<OwnedFd> {
+        for (address, clients) in self.endpoints.iter_mut().zip(left.waiting) {
             for client in clients {
                 address.waiting.push_back(WaitingClient {
                     files: files.take_all(&client)?,
-                    since_ms: 0,
-                    instance: None,
+                    waiting_since_ms: 0,
+                    assigned_instance: None,
                 });
             }
         }

@@ -36,11 +36,11 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a failed call is returned to the router to be retried.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// How many consecutive [`LIVENESS_INTERVAL`]s may pass without gossip from a machine before the connections through
-/// that machine are closed. Intervals are counted instead of measuring time, so that a stall of this process closes no
-/// connections.
+/// How many consecutive [`LIVENESS_CHECK_INTERVAL`]s may pass without gossip from a machine before the connections
+/// through that machine are closed. Intervals are counted instead of measuring time, so that a stall of this process
+/// closes no connections.
 const MAX_SILENT_INTERVALS: u32 = 7;
-const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
+const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long this router keeps a proxied connection that another router has suspended for its restart.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
@@ -117,7 +117,7 @@ impl Peers {
         events: EventSender,
     ) -> Result<(Arc<Self>, Runtime)> {
         let (identity, runtime) =
-            (cluster.serving_identity(MemberName::Writer)?, Runtime::new().map_err(Error::Threads)?);
+            (cluster.serving_identity(MemberName::Writer)?, Runtime::new().map_err(Error::ThreadSpawn)?);
         let listener = redoubt_wire::bind_sockets(&[address.ip()], &[], address.port())?.0.remove(0);
         let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
         let peers = Arc::new(Self {
@@ -292,7 +292,7 @@ impl Peers {
         let (heard, mut silent) = (|| self.gossip_counts_by_peer.lock().get(&other).copied(), 0);
         while silent < MAX_SILENT_INTERVALS {
             let before = heard();
-            sleep(LIVENESS_INTERVAL).await;
+            sleep(LIVENESS_CHECK_INTERVAL).await;
             silent = if heard() == before { silent + 1 } else { 0 };
         }
     }

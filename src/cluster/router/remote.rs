@@ -71,7 +71,7 @@ impl Command {
         }
         let ((tell, told), own) = (mpsc::channel(), identity.clone());
         let ask = move || drop(tell.send(self.send(router, &own, None)));
-        thread::Builder::new().spawn(ask).map_err(Error::Threads)?;
+        thread::Builder::new().spawn(ask).map_err(Error::ThreadSpawn)?;
         let receive =
             || told.recv_timeout(PING_INTERVAL).map_err(|_| io::Error::from(io::ErrorKind::TimedOut));
         let answers_ping = || Self::Overview.send(router, &identity, Some(2 * CONNECT_TIMEOUT)).is_ok();
@@ -140,7 +140,7 @@ fn choose_router(
                 let _another_was_faster = tell.send((router, overview));
             }
         };
-        thread::Builder::new().spawn(ask).map_err(Error::Threads)?;
+        thread::Builder::new().spawn(ask).map_err(Error::ThreadSpawn)?;
     }
     drop(tell);
     for answer in told {

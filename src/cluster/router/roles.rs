@@ -35,7 +35,7 @@ impl Router {
             for seen in self.local_instances().collect::<Vec<_>>() {
                 match seen.member.role {
                     // The instance is waiting for a role, and would not otherwise notice the shutdown.
-                    Role::Starting => self.expel(seen.member.run),
+                    Role::Starting => self.expel_instance(seen.member.run),
                     _ => self.election.withdraw_instance(seen.member.run),
                 }
             }
@@ -44,7 +44,7 @@ impl Router {
             self.broadcast(&RouterMessage::Reload);
         }
         for change in self.election.poll_role_changes(self.now_ms) {
-            self.change_role(change);
+            self.apply_role_change(change);
         }
         if let Some(request) = self.election.poll_request(self.now_ms) {
             let _panic_was_reported = self.store_jobs.send(StoreJob::Election(request));
@@ -59,10 +59,11 @@ impl Router {
             answer.as_ref().err().filter(|error| !matches!(error, Error::Metadata(MetadataError::Conflict)));
         self.is_store_down = failure.is_some();
         if let Some(error) = failure {
-            if self.store_failed_ms.replace(self.now_ms).is_none() {
+            if self.store_failed_at_ms.replace(self.now_ms).is_none() {
                 tracing::warn!(%error, "writer and reader roles cannot be changed");
             }
-        } else if self.store_failed_ms.take_if(|at_ms| self.now_ms > *at_ms + STORE_RECOVERY_MS).is_some() {
+        } else if self.store_failed_at_ms.take_if(|at_ms| self.now_ms > *at_ms + STORE_RECOVERY_MS).is_some()
+        {
             tracing::info!("writer and reader roles can be changed again");
         }
         match answer {
@@ -71,24 +72,24 @@ impl Router {
         }
     }
 
-    fn change_role(&mut self, change: RoleChange) {
+    fn apply_role_change(&mut self, change: RoleChange) {
         let (RoleChange::BecomeWriter(run) | RoleChange::StepDown(run)) = change;
         let Some(member) = self.connections.get(&run).and_then(|local| local.member.as_ref()) else { return };
         if change == RoleChange::StepDown(run) {
             tracing::warn!("the lease of {} has expired", member.name());
-            return self.expel(run);
+            return self.expel_instance(run);
         }
         tracing::info!("{} is appointed writer", member.name());
         let readers = self.instances().filter(|seen| seen.has_followed && seen.member.run != run);
         self.inherited_readers = readers.map(|seen| seen.member.run).collect();
         if !self.send_to(run, &RouterMessage::Lead { readers: self.inherited_readers.clone() }, &[]) {
-            self.expel(run);
+            self.expel_instance(run);
         }
     }
 
     /// Expels an instance from the cluster by shutting down the sending side of its connection, which makes it restart.
     /// The receiving side stays open, to detect when the instance has exited.
-    pub(super) fn expel(&mut self, run: u64) {
+    pub(super) fn expel_instance(&mut self, run: u64) {
         if let Some(local) = self.connections.get_mut(&run) {
             (local.member, local.is_expelled) = (None, true);
             local.link.close();
@@ -100,7 +101,7 @@ impl Router {
         if self.is_appointed_writer(writer) && reader != writer && !self.evicted_readers.contains(&reader) {
             self.evicted_readers.push_front(reader);
             self.evicted_readers.truncate(MAX_RETAINED_EVICTIONS);
-            self.expel(reader);
+            self.expel_instance(reader);
         }
     }
 
@@ -151,19 +152,19 @@ impl Router {
     /// Returns the run ID of the reader that a switchover should promote.
     pub(super) fn choose_successor(&self, to: Option<u16>) -> Result<u64> {
         let next = || self.election.next_writer(self.now_ms).map(|(_, candidate)| candidate.instance_number);
-        let to = to.or_else(next).ok_or(Error::NoReader)?;
+        let to = to.or_else(next).ok_or(Error::NoReaderToPromote)?;
         let reader = self.serving_instances().find(|member| member.id == to && member.role == Role::Reader);
         Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
     }
 
     /// Queues a role change, to begin once the metadata store is confirmed to accept writes. Without a writable store,
     /// no instance could be appointed to replace the one that steps down.
-    pub(super) fn request_change(&mut self, asker: u64, change: RequestedRoleChange) {
+    pub(super) fn request_role_change(&mut self, asker: u64, change: RequestedRoleChange) {
         self.pending_role_change_count += 1;
         let _panic_was_reported = self.store_jobs.send(StoreJob::CheckWritable(asker, change));
     }
 
-    pub(super) fn begin_change(&mut self, asker: u64, change: RequestedRoleChange) -> Result<()> {
+    pub(super) fn begin_role_change(&mut self, asker: u64, change: RequestedRoleChange) -> Result<()> {
         let (run, successor) = match change {
             RequestedRoleChange::Switchover { to } => {
                 let writer = self.serving_writer().ok_or(Error::FailoverUnderWay)?.run;
@@ -190,14 +191,14 @@ impl Router {
     }
 
     /// Makes the local instance with run ID `run` give up its role and restart. This executes [`RouterCall::StepDown`].
-    pub(super) fn step_down(&mut self, run: u64, successor: Option<u64>) -> bool {
+    pub(super) fn step_down_instance(&mut self, run: u64, successor: Option<u64>) -> bool {
         let member = self.serving_instances().find(|member| member.run == run && !self.is_store_down);
         let Some(member) = member.filter(|_| self.send_to(run, &RouterMessage::StepDown, &[])) else {
             return false;
         };
         let returns_at = match member.role {
             Role::Writer => 0,
-            _ => ClientEndpoint::index_for_reader(&mut self.addresses, member.id),
+            _ => ClientEndpoint::index_for_reader(&mut self.endpoints, member.id),
         };
         self.connections.entry(run).and_modify(|local| local.session_endpoint_index = Some(returns_at));
         self.election.withdraw_instance(run);

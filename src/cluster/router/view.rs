@@ -81,7 +81,7 @@ impl Router {
         self.election.on_announcement(router, &announcement, self.now_ms);
         // Ignore the evictions of a deposed writer: it evicts the readers that have moved to the next writer.
         if has_writer && appointment == self.election.appointment() {
-            said.evicted.iter().for_each(|reader| self.expel(*reader));
+            said.evicted.iter().for_each(|reader| self.expel_instance(*reader));
         }
         if said.is_draining {
             self.broadcast(&RouterMessage::Drain { router: Some(router) });

@@ -60,7 +60,7 @@ pub(super) enum StopReason {
         /// whole archive.
         stopped_at: Option<Time>,
         is_verified: bool,
-        call: Option<RequestConnection>,
+        requester: Option<RequestConnection>,
     },
 }
 
@@ -79,7 +79,7 @@ pub(super) struct ArchiveFollower {
     /// attempt must use the same LSN, because the nodes reject pages as of any other LSN.
     interrupted_promotion_lsn: Option<Lsn>,
     state: Mutex<FollowerState>,
-    changed: Condvar,
+    state_changed: Condvar,
     weak_self: Weak<Self>,
 }
 
@@ -94,7 +94,7 @@ struct FollowerState {
     /// The primary's state, as recorded in the archive when it was last read to its end.
     primary: Option<ArchivedPrimaryState>,
     /// The longest wait for data during the last poll of the archive.
-    response_time: Duration,
+    longest_poll_wait: Duration,
     error: Option<String>,
     stop_reason: Option<StopReason>,
 }
@@ -141,7 +141,7 @@ impl ArchiveFollower {
             mode: directory.mode(),
             interrupted_promotion_lsn,
             state: Mutex::new(state),
-            changed: Condvar::new(),
+            state_changed: Condvar::new(),
             weak_self: this.clone(),
         });
         let receiving = following.clone();
@@ -180,7 +180,7 @@ impl ArchiveFollower {
     }
 
     /// Replays all received log that can be replayed. No engine may be running.
-    pub(super) fn catch_up(&self) -> Result<(), ArchiveError> {
+    pub(super) fn replay_received_log(&self) -> Result<(), ArchiveError> {
         let end = self.replayable_end();
         while self.origin.lsn() < end {
             let (name, content) = self.log_mirror.next_log_object()?;
@@ -194,11 +194,11 @@ impl ArchiveFollower {
     /// Like [`Self::catch_up`], but if the replayed log ends in the middle of a backtrack, waits for more log until the
     /// backtrack is complete. Releases up to 0.4.0 could leave a standby in that state.
     pub(super) fn catch_up_until_consistent(&self) -> Result<()> {
-        self.catch_up()?;
+        self.replay_received_log()?;
         while self.is_within_backtrack()? {
             tracing::info!("waiting for the rest of the primary's backtrack");
             self.wait_for_log();
-            self.catch_up()?;
+            self.replay_received_log()?;
         }
         Ok(())
     }
@@ -210,7 +210,7 @@ impl ArchiveFollower {
     /// Waits until there is log to replay and replay is not paused. Returns false if the standby is stopping.
     pub(super) fn wait_for_log(&self) -> bool {
         let mut state = self.state.lock();
-        self.changed.wait_while(&mut state, |state| {
+        self.state_changed.wait_while(&mut state, |state| {
             state.stop_reason.is_none()
                 && (state.status.pause_state.confirm_pause() || self.replayable_end() <= self.visible_lsn())
         });
@@ -244,9 +244,11 @@ impl ArchiveFollower {
             stopped_at => self.check_promotion(allow_data_loss).map(|()| stopped_at.ok()),
         };
         match (checked, call) {
-            (Ok(stopped_at), call) => {
-                self.request_stop(StopReason::Promote { stopped_at, is_verified: !allow_data_loss, call })
-            }
+            (Ok(stopped_at), requester) => self.request_stop(StopReason::Promote {
+                stopped_at,
+                is_verified: !allow_data_loss,
+                requester,
+            }),
             (Err(error), Some(call)) => call.respond_with_error(error),
             (Err(error), None) => tracing::error!(%error, "the promotion has failed"),
         }
@@ -287,7 +289,7 @@ impl ArchiveFollower {
         let primary = self.state.lock().primary;
         StandbyStatus {
             complete_at: primary.map(|primary| primary.complete_up_to_time.to_string()),
-            replayed: cloning::recovery_point(&self.origin),
+            replayed: cloning::recovery_point_of(&self.origin),
             pid: own.pid,
             port: own.port,
             lag_ms: own.lag_us / 1000,
@@ -302,7 +304,7 @@ impl ArchiveFollower {
         thread::Builder::new().spawn(move || drop(done.send(this.fetch_from_archive(may_give_up))))?;
         loop {
             let before = self.log_mirror.last_received_object();
-            let patience = final_fetch_timeout(self.state.lock().response_time);
+            let patience = final_fetch_timeout(self.state.lock().longest_poll_wait);
             match wait.recv_timeout(patience) {
                 Ok(received) => return received,
                 Err(mpsc::RecvTimeoutError::Timeout)
@@ -368,7 +370,7 @@ impl ArchiveFollower {
         let mut state = self.state.lock();
         state.error = received.as_ref().err().map(Error::to_string);
         if let Ok(primary) = received {
-            (state.last_synced_us, state.primary, state.response_time) =
+            (state.last_synced_us, state.primary, state.longest_poll_wait) =
                 (begun_us, Some(primary), answer_time.get());
         }
         received
@@ -376,7 +378,7 @@ impl ArchiveFollower {
 
     fn update_state(&self, change: impl FnOnce(&mut FollowerState)) {
         change(&mut self.state.lock());
-        self.changed.notify_all();
+        self.state_changed.notify_all();
     }
 }
 
@@ -416,7 +418,7 @@ impl Cluster for ArchiveFollower {
 
     fn wait(&self, goal: WaitCondition, patience: Duration) -> bool {
         let is_reached = || matches!(goal, WaitCondition::Visible(lsn) if self.visible_lsn() >= lsn);
-        self.changed.wait_while_for(&mut self.state.lock(), |_| !is_reached(), patience);
+        self.state_changed.wait_while_for(&mut self.state.lock(), |_| !is_reached(), patience);
         is_reached()
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn build_server(
 ) -> Result<(Server, ReplayThread)> {
     let (pages, catalog) = (front.settings.int(Parameter::SharedBuffers) as usize, Catalog::new());
     let by_status_pages = TxnOutcomes { settled: u64::MAX, ..TxnOutcomes::default() };
-    let volume = crate::instance::damage::watch_reads(following.clone());
+    let volume = crate::instance::damage::with_damage_recording(following.clone());
     let engine = Engine::open_reader(volume, pages, &by_status_pages)?;
     engine.txns().begin_standby();
     let server = front.assemble(

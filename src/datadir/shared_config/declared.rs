@@ -16,7 +16,7 @@ use std::fs;
 use std::path::Path;
 
 /// The key in the shared configuration that is present once the cluster has a declarative configuration.
-const DECLARED_KEY: &str = "declared";
+const IS_DECLARATIVE_KEY: &str = "declared";
 
 /// The contents of the configuration files.
 #[derive(Deserialize)]
@@ -34,7 +34,7 @@ pub(crate) struct DeclaredConfig {
 /// operator. Files restored from an archive do not replace such a configuration.
 pub(crate) fn has_declared_config(dir: &Path) -> Result<bool> {
     let Some((_, store)) = SharedConfig::for_directory(dir)?.member else { return Ok(false) };
-    Ok(super::read_record(&*store)?.1.value(DECLARED_KEY).is_some())
+    Ok(super::read_record(&*store)?.1.value(IS_DECLARATIVE_KEY).is_some())
 }
 
 impl DeclaredConfig {
@@ -82,7 +82,7 @@ impl DeclaredConfig {
         let scratch = tempfile::tempdir()?;
         let folder = format!("{}/", scratch.path().display());
         self.validate_by_loading(scratch.path()).map_err(|error| error.to_string().replace(&folder, ""))?;
-        let texts = [(HBA_FILE, &*self.rules), (IDENT_FILE, &*self.maps), (DECLARED_KEY, "")];
+        let texts = [(HBA_FILE, &*self.rules), (IDENT_FILE, &*self.maps), (IS_DECLARATIVE_KEY, "")];
         let mut values = BTreeMap::from(texts.map(|(key, text)| (key.to_owned(), text.to_owned())));
         for Assignment { name, value } in config::parse(&self.settings)? {
             if name.starts_with("redoubt.") && Parameter::by_name(&name).is_none() {

@@ -15,7 +15,7 @@ pub(super) const HBA_FILE: &str = "pg_hba.conf";
 pub(super) const IDENT_FILE: &str = "pg_ident.conf";
 
 /// Per-instance settings, which are never shared.
-const INSTANCE_SETTINGS: &[&str] = &[
+const PER_INSTANCE_SETTINGS: &[&str] = &[
     "ident_file",
     "listen_addresses",
     "port",
@@ -26,7 +26,7 @@ const INSTANCE_SETTINGS: &[&str] = &[
 ];
 /// Settings for sizes and paths. A value in `postgresql.conf` applies only to that machine, and one set with ALTER
 /// SYSTEM applies to all machines.
-const MACHINE_SETTINGS: &[&str] = &[
+const PER_MACHINE_SETTINGS: &[&str] = &[
     "effective_cache_size",
     "redoubt.column_cache_file_size",
     "redoubt.data_api_port",
@@ -48,8 +48,8 @@ const MACHINE_SETTINGS: &[&str] = &[
 /// Returns the key in the shared configuration for a setting in a file, or `None` if the setting is not shared.
 pub(super) fn setting_key(file: &str, name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase();
-    let is_local =
-        INSTANCE_SETTINGS.contains(&&*name) || (file == MAIN_FILE && MACHINE_SETTINGS.contains(&&*name));
+    let is_local = PER_INSTANCE_SETTINGS.contains(&&*name)
+        || (file == MAIN_FILE && PER_MACHINE_SETTINGS.contains(&&*name));
     (!is_local).then(|| format!("{file}/{name}"))
 }
 
@@ -137,7 +137,7 @@ impl SharedFile {
     pub(super) fn set(&mut self, key: &str, value: Option<&str>) -> Result<()> {
         self.text = match key.split_once('/') {
             Some((_, name)) => {
-                Some(config::with_setting(self.text.as_deref().unwrap_or_default(), name, value)?)
+                Some(config::text_with_setting(self.text.as_deref().unwrap_or_default(), name, value)?)
             }
             None => value.map(String::from),
         };

@@ -25,7 +25,7 @@ use std::time::Duration;
 const FILE_CACHE_FOLDER: &str = "file_cache";
 /// The metadata key that stores the random token of the last writer that saved a file cache index. The token lets a
 /// restarted writer tell whether its saved index belongs to this volume or to a copy of it.
-const TOKEN_KEY: &str = "file-cache";
+const SAVER_TOKEN_KEY: &str = "file-cache";
 /// The cap on the file cache's default size. Its index takes 60 to 90 bytes of memory per page.
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// A file cache up to this size is assumed to fit in memory.
@@ -71,7 +71,7 @@ pub(super) fn start(
     let saved = SavedIndex::read(&folder)
         .filter(|saved| size_kb != 0 && is_from_same_history(saved, sources, pool.vdl()))
         .filter(|saved| {
-            paths_of(saved.token).iter().zip(&paths).all(|(old, new)| fs::rename(old, new).is_ok())
+            paths_of(saved.saver_token).iter().zip(&paths).all(|(old, new)| fs::rename(old, new).is_ok())
         });
     for entry in
         fs::read_dir(&folder).into_iter().flatten().flatten().filter(|entry| !paths.contains(&entry.path()))
@@ -87,25 +87,25 @@ pub(super) fn start(
     fs::create_dir_all(&folder)?;
     let open =
         |path| File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
-    let files = [open(&paths[0])?, open(&paths[1])?];
+    let cache_files = [open(&paths[0])?, open(&paths[1])?];
     let (encryption_key, since, pages) =
         saved.map_or((key, None, Vec::new()), |saved| (saved.encryption_key, Some(saved.lsn), saved.pages));
     let blocks = pages.iter().map(|page| page.slot.block() + 1).max().unwrap_or(0);
-    for (file, bytes) in files.iter().zip(on_disk_block_bytes()) {
+    for (file, bytes) in cache_files.iter().zip(on_disk_block_bytes()) {
         file.set_len(blocks.min(capacity_blocks as u64) * bytes)?;
     }
     let cipher = redoubt_crypto::is_enabled().then(|| Cipher::new(encryption_key));
-    pool.set_file_cache(CacheFiles::new(files.each_ref(), cipher)?, capacity_blocks, &pages);
+    pool.set_file_cache(CacheFiles::new(cache_files.each_ref(), cipher)?, capacity_blocks, &pages);
     let (saver, (stop, stopped)) = (
         IndexSaver {
             pool: pool.clone(),
             writer_volume,
             writer_info,
             folder,
-            files,
+            cache_files,
             encryption_key,
             token,
-            is_token_stored: false,
+            is_token_in_metadata: false,
             exceeds_memory: false,
         },
         mpsc::channel(),
@@ -148,10 +148,10 @@ fn is_from_previous_writer(saved: &SavedIndex, volume: &Volume) -> bool {
         && log.is_durable(saved.last_lsn())
         && log
             .metadata()
-            .read(TOKEN_KEY)
+            .read(SAVER_TOKEN_KEY)
             .ok()
             .flatten()
-            .is_some_and(|token| token.value == saved.token.to_string().as_bytes())
+            .is_some_and(|token| token.value == saved.saver_token.to_string().as_bytes())
 }
 
 /// Returns the LSN of the last record of each page changed after `after`, or `None` if the storage nodes cannot supply
@@ -176,10 +176,10 @@ struct IndexSaver {
     writer_volume: Arc<OnceLock<Volume>>,
     writer_info: Option<Arc<dyn WriterCacheInfo>>,
     folder: PathBuf,
-    files: [File; 2],
+    cache_files: [File; 2],
     encryption_key: [u8; KEY_BYTES],
     token: u64,
-    is_token_stored: bool,
+    is_token_in_metadata: bool,
     exceeds_memory: bool,
 }
 
@@ -216,7 +216,7 @@ impl IndexSaver {
                 return;
             }
             self.punch_holes();
-            self.update_exceeds_memory(stats.pages);
+            self.update_exceeds_memory(stats.cached_pages);
             (pause, ticks_since_save) = (PUNCH_HOLES_INTERVAL, ticks_since_save.saturating_add(1));
         }
     }
@@ -227,15 +227,15 @@ impl IndexSaver {
         if volume.is_none() && lineage_id.is_none() {
             return Ok(());
         }
-        if let Some(volume) = volume.filter(|_| !self.is_token_stored) {
+        if let Some(volume) = volume.filter(|_| !self.is_token_in_metadata) {
             save_file_cache_token(&volume.follow_log(0, || ()), self.token).map_err(io::Error::other)?;
-            self.is_token_stored = true;
+            self.is_token_in_metadata = true;
         }
         let (lsn, pages) = self.pool.checkpoint_file_cache();
         let epoch = volume.map_or(0, |volume| volume.volume_epoch().get());
         Ok(SavedIndex {
             encryption_key: self.encryption_key,
-            token: self.token,
+            saver_token: self.token,
             epoch,
             lineage_id,
             lsn,
@@ -248,7 +248,8 @@ impl IndexSaver {
     /// They count as too large once they exceed half of the page cache's capacity, and until they shrink to a quarter
     /// of it.
     fn update_exceeds_memory(&mut self, pool_pages: usize) {
-        let bytes: u64 = self.files.iter().flat_map(File::metadata).map(|file| file.blocks() * 512).sum();
+        let bytes: u64 =
+            self.cache_files.iter().flat_map(File::metadata).map(|file| file.blocks() * 512).sum();
         let part = if self.exceeds_memory { 4 } else { 2 };
         let exceeds_memory = bytes > ASSUMED_IN_MEMORY_BYTES
             && bytes > page_cache_bytes((pool_pages * PAGE_BYTES) as u64) / part;
@@ -262,7 +263,7 @@ impl IndexSaver {
     fn punch_holes(&self) {
         for run in self.pool.take_free_file_blocks() {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            for (file, bytes) in self.files.iter().zip(on_disk_block_bytes()) {
+            for (file, bytes) in self.cache_files.iter().zip(on_disk_block_bytes()) {
                 let _unsupported =
                     rustix::fs::fallocate(file, flags, run.start * bytes, (run.end - run.start) * bytes);
             }
@@ -271,6 +272,6 @@ impl IndexSaver {
 }
 
 fn save_file_cache_token(log: &LogFollower, token: u64) -> Result<u64, redoubt_client::MetadataError> {
-    let revision = log.metadata().read(TOKEN_KEY)?.map(|stored| stored.revision);
-    log.metadata().compare_and_set(TOKEN_KEY, revision, token.to_string().as_bytes())
+    let revision = log.metadata().read(SAVER_TOKEN_KEY)?.map(|stored| stored.revision);
+    log.metadata().compare_and_set(SAVER_TOKEN_KEY, revision, token.to_string().as_bytes())
 }

@@ -19,7 +19,7 @@ pub(super) struct SavedIndex {
     pub(super) encryption_key: [u8; KEY_BYTES],
     /// A random number that identifies the process that saved the index. It is part of the cache files' names, and a
     /// writer also stores it in the cluster's metadata.
-    pub(super) token: u64,
+    pub(super) saver_token: u64,
     /// The volume epoch of the writer that saved the index, or zero for a reader.
     pub(super) epoch: u64,
     /// The ID of the log history that the cached pages belong to. See [`super::WriterCacheInfo::lineage_id`].
@@ -45,7 +45,7 @@ impl SavedIndex {
         let (key, rest) = body.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (triples, last) = rest.as_chunks::<8>().0.as_chunks::<3>();
         let mut triples = triples.iter().map(|triple| triple.map(u64::from_le_bytes));
-        let [token, epoch, lsn] = triples.next()?;
+        let [saver_token, epoch, lsn] = triples.next()?;
         let page = |[slot, id, lsn]: [u64; 3]| {
             Some(CachedPage {
                 slot: CacheSlot::from_bits(slot)?,
@@ -55,7 +55,7 @@ impl SavedIndex {
         };
         Some(Self {
             encryption_key: *key,
-            token,
+            saver_token,
             epoch,
             lineage_id: last.first().copied().map(u64::from_le_bytes),
             lsn: Lsn::new(lsn),
@@ -68,7 +68,7 @@ impl SavedIndex {
         let pages = self.pages.iter().flat_map(|page| [page.slot.to_bits(), page.id.get(), page.lsn.get()]);
         let mut bytes = [MAGIC, &self.encryption_key].concat();
         bytes.extend(
-            [self.token, self.epoch, self.lsn.get()]
+            [self.saver_token, self.epoch, self.lsn.get()]
                 .into_iter()
                 .chain(pages)
                 .chain(self.lineage_id)

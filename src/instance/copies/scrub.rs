@@ -15,7 +15,7 @@ const START_DELAY: Duration = Duration::from_secs(60);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a comparison request is at least this multiple of the time that the request took, so that busy nodes
 /// are queried less often.
-const PAUSE_FACTOR: u32 = 20;
+const MIN_PAUSE_FACTOR: u32 = 20;
 /// The interval before the next pass over the volume, if the last pass could not compare every copy. It is used instead
 /// of `redoubt.scrub_days` in that case.
 const RETRY_PERIOD: Duration = Duration::from_secs(3600);
@@ -75,7 +75,7 @@ impl Scrub {
 /// whole volume over half of `period`, but are longer if that pace would keep the storage nodes busy.
 fn pause_after(took: Duration, period: Duration, volume_pages: u64) -> Duration {
     let requests = volume_pages.div_ceil(MAX_COMPARED_PAGES);
-    period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * PAUSE_FACTOR)
+    period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * MIN_PAUSE_FACTOR)
 }
 
 #[cfg(test)]

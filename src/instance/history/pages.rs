@@ -23,7 +23,7 @@ impl VolumePages {
 
     /// Returns the block that stores a slot of the history, if it has one. On a reader, the slot map may refer to a
     /// block beyond the relation length that is known so far.
-    fn block_of(&self, relation: &Relation, slot: u64) -> PgResult<Option<BlockNo>> {
+    fn block_for_slot(&self, relation: &Relation, slot: u64) -> PgResult<Option<BlockNo>> {
         if relation.nblocks() == 0 {
             return Ok(None);
         }
@@ -38,7 +38,7 @@ impl VolumePages {
 
     fn apply_page_op(&self, relation: &Relation, block: BlockNo, op: &Op<'_>, bytes: usize) -> PgResult<()> {
         // The history is small, and must not be throttled behind bulk jobs.
-        let _unthrottled = redoubt_buffer::DeferredThrottle::begin();
+        let _unthrottled = redoubt_buffer::DeferThrottleGuard::begin();
         let pin = self.0.space().pin_with_hint(relation, block, Access::Once)?;
         let mut mtr = self.0.pool().begin_mtr(1, 64 + bytes)?;
         let page = mtr.latch(&pin);
@@ -49,19 +49,19 @@ impl VolumePages {
 }
 
 impl HistoryPages for VolumePages {
-    fn read(&self, slot: u64) -> PgResult<Vec<u8>> {
+    fn read_slot(&self, slot: u64) -> PgResult<Vec<u8>> {
         let Some(relation) = self.0.space().relation(self.1)? else { return Ok(Vec::new()) };
-        let Some(block) = self.block_of(&relation, slot)? else { return Ok(Vec::new()) };
+        let Some(block) = self.block_for_slot(&relation, slot)? else { return Ok(Vec::new()) };
         Ok(self.0.space().pin_with_hint(&relation, block, Access::Once)?.read().special().to_vec())
     }
 
-    fn write(&self, slot: u64, content: &[u8]) -> PgResult<()> {
+    fn write_slot(&self, slot: u64, content: &[u8]) -> PgResult<()> {
         let space = self.0.space();
         let relation = space.relation(self.1)?.map_or_else(|| space.create_relation(self.1, 0), Ok)?;
         if relation.nblocks() == 0 {
             space.extend(&relation, kinds::HISTORY, &[0; SLOT_MAP_BYTES])?;
         }
-        if let Some(block) = self.block_of(&relation, slot)? {
+        if let Some(block) = self.block_for_slot(&relation, slot)? {
             return self.apply_page_op(
                 &relation,
                 block,

@@ -51,8 +51,11 @@ pub(super) fn start(
     history: Arc<LoadHistory>,
 ) -> io::Result<Observer> {
     let (instance, (queue, queued)) = (Arc::downgrade(instance), mpsc::sync_channel(MAX_QUEUED_OBSERVATIONS));
-    let mut recorder =
-        Recorder { source: (name.into(), now_s()), text_sent_at: BTreeMap::new(), plans: BTreeMap::new() };
+    let mut recorder = Recorder {
+        source: (name.into(), now_s()),
+        text_sent_at: BTreeMap::new(),
+        last_printed_plans: BTreeMap::new(),
+    };
     let run = move || {
         // Skip the first observation, which is taken before the instance has a role.
         for (at_s, observation, measures) in queued.into_iter().skip(1) {
@@ -101,7 +104,7 @@ impl MetricsReader {
             (Metric::ElapsedMs, (*now - then).as_millis() as u64),
             (Metric::ClientSampleCount, 1),
             (Metric::Connections, seen.connections),
-            (Metric::Errors, seen.errors),
+            (Metric::FailedStatements, seen.errors),
             (Metric::Deadlocks, seen.deadlocks),
             (Metric::Commits, seen.commits),
             (Metric::Calls, seen.statements.values().map(|one| one.calls).sum()),
@@ -112,12 +115,12 @@ impl MetricsReader {
             (Metric::MemoryKb, resident_kb().unwrap_or(0)),
             (Metric::CacheHits, hits),
             (
-                Metric::CacheRequests,
+                Metric::BufferPoolRequests,
                 hits + fetched + pool.file_cache_hits.saturating_sub(before.file_cache_hits),
             ),
             (Metric::StorageReads, fetched),
             (Metric::ReaderSampleCount, reader.is_some().into()),
-            (Metric::LagUs, reader.map_or(0, |own| own.lag_us)),
+            (Metric::ReplicationLagUs, reader.map_or(0, |own| own.lag_us)),
             (Metric::FreeDiskMb, disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >> 20)),
         ];
         if let Some(throttle) = self.pool.volume().throttle_status() {
@@ -126,7 +129,7 @@ impl MetricsReader {
                 |cause: ThrottleCause| throttle.waited_us[cause as usize] - before_us[cause as usize];
             measures.extend([
                 (Metric::WriterSampleCount, 1),
-                (Metric::BacklogUs, throttle.backlog_us),
+                (Metric::BulkWriteBacklogUs, throttle.backlog_us),
                 (Metric::QuorumThrottleUs, since_us(ThrottleCause::Durability)),
                 (Metric::CoalescingThrottleUs, since_us(ThrottleCause::Coalescing)),
                 (Metric::ReaderThrottleUs, since_us(ThrottleCause::Reader)),
@@ -147,7 +150,7 @@ struct Recorder {
     /// When each statement or plan text was last written to the history.
     text_sent_at: BTreeMap<TextKey, u64>,
     /// When each statement's plan was last printed, and the plan's hash unless printing failed.
-    plans: BTreeMap<StatementKey, (u64, Option<u32>)>,
+    last_printed_plans: BTreeMap<StatementKey, (u64, Option<u32>)>,
 }
 
 impl Recorder {
@@ -176,7 +179,7 @@ impl Recorder {
         seen: &Observation,
         summary: &mut Summary,
     ) -> Vec<(TextKey, String)> {
-        self.plans.retain(|_, (then_s, _)| then_s.abs_diff(at_s) < 2 * PLAN_REFRESH_INTERVAL_S);
+        self.last_printed_plans.retain(|_, (then_s, _)| then_s.abs_diff(at_s) < 2 * PLAN_REFRESH_INTERVAL_S);
         let (mut rows, mut texts, mut printed) = (Vec::from_iter(&mut summary.statements), Vec::new(), 0);
         rows.sort_by_key(|(_, figures)| Reverse(figures.total_time_us()));
         for (&key, figures) in rows {
@@ -184,20 +187,20 @@ impl Recorder {
             let Some(observed) = seen.statements.get(&statement) else { continue };
             texts.push(((key, None), observed.text.to_string()));
             let is_due = self
-                .plans
+                .last_printed_plans
                 .get(&key)
                 .is_none_or(|(then_s, _)| then_s.abs_diff(at_s) >= PLAN_REFRESH_INTERVAL_S);
             if let Some(plan) = observed.plan.as_ref().filter(|_| is_due && printed < MAX_PLANS_PER_S) {
                 printed += 1;
                 let (hash, text) = print_plan(instance, &statement, plan).unzip();
-                self.plans.insert(key, (at_s, hash));
+                self.last_printed_plans.insert(key, (at_s, hash));
                 texts.extend(text.map(|text| ((key, hash), text)));
             }
             // The next call of a rare statement may come after its plan has expired.
             if is_due || figures.calls <= 1 {
                 instance.request_plan(&statement);
             }
-            figures.plan = self.plans.get(&key).and_then(|(_, hash)| *hash);
+            figures.plan = self.last_printed_plans.get(&key).and_then(|(_, hash)| *hash);
         }
         texts
     }

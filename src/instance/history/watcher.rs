@@ -38,7 +38,7 @@ struct Episode {
 #[derive(Default)]
 struct Watcher {
     episodes: BTreeMap<Condition, Episode>,
-    readers: Vec<Member>,
+    known_readers: Vec<Member>,
     damaged_reads: u64,
 }
 
@@ -94,12 +94,12 @@ impl Watcher {
             goes_on
         });
         for reader in
-            self.readers.iter().filter(|reader| members.iter().all(|member| member.run != reader.run))
+            self.known_readers.iter().filter(|reader| members.iter().all(|member| member.run != reader.run))
         {
             let message = format!("the reader {} has left the cluster", reader.name());
             found.push((EventKind::Restart, EventLevel::Info, message, String::new()));
         }
-        self.readers = members.iter().filter(|member| member.role == Role::Reader).cloned().collect();
+        self.known_readers = members.iter().filter(|member| member.role == Role::Reader).cloned().collect();
         if status.damaged_reads > std::mem::replace(&mut self.damaged_reads, status.damaged_reads) {
             let message = "a storage node has a damaged copy of a page".into();
             let detail = format!("damaged_reads={}", status.damaged_reads);

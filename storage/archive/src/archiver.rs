@@ -194,7 +194,7 @@ impl Archiver {
             ArchiveWriter { writer_id, epoch: volume.volume_epoch(), location: host.cluster_identity() };
         let worker = Worker {
             identity,
-            pin: pin.clone(),
+            log_pin: pin.clone(),
             is_backup_running: Cell::new(false),
             volume,
             follower,
@@ -268,7 +268,7 @@ impl Archiver {
 /// The state that lasts for the whole life of the archiver thread.
 struct Worker {
     identity: ArchiveWriter,
-    pin: LogPin,
+    log_pin: LogPin,
     /// Whether a base backup was in progress in the last iteration of the archiver's loop.
     is_backup_running: Cell<bool>,
     volume: Volume,

@@ -11,20 +11,20 @@ use crate::point_in_time::{PointInTime, Time};
 
 /// The file system block size to which object sizes are rounded up. A small file takes a whole block, and a nearly idle
 /// server writes many small files.
-const BLOCK_BYTES: u64 = 4096;
+const FS_BLOCK_BYTES: u64 = 4096;
 
 /// A range in which every point in time can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoreWindow {
     /// The earliest restorable point.
-    pub from: PointInTime,
+    pub earliest: PointInTime,
     /// The latest restorable point.
-    pub to: PointInTime,
+    pub latest: PointInTime,
 }
 
 impl fmt::Display for RestoreWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} to {}", self.from, self.to)
+        write!(f, "{} to {}", self.earliest, self.latest)
     }
 }
 
@@ -32,15 +32,15 @@ impl fmt::Display for RestoreWindow {
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     objects: BTreeMap<ObjectName, u64>,
-    bytes: u64,
+    total_bytes: u64,
 }
 
 impl Extend<(ObjectName, u64)> for Catalog {
     fn extend<T: IntoIterator<Item = (ObjectName, u64)>>(&mut self, objects: T) {
         for (name, bytes) in objects {
-            let bytes = bytes.next_multiple_of(BLOCK_BYTES);
-            self.bytes += bytes;
-            self.bytes -= self.objects.insert(name, bytes).unwrap_or(0);
+            let bytes = bytes.next_multiple_of(FS_BLOCK_BYTES);
+            self.total_bytes += bytes;
+            self.total_bytes -= self.objects.insert(name, bytes).unwrap_or(0);
         }
     }
 }
@@ -48,7 +48,7 @@ impl Extend<(ObjectName, u64)> for Catalog {
 impl Catalog {
     /// Returns the total size of all objects.
     pub fn total_bytes(&self) -> u64 {
-        self.bytes
+        self.total_bytes
     }
 
     /// Returns the names of all objects, ordered by kind.
@@ -74,7 +74,7 @@ impl Catalog {
     pub fn restore_windows(&self) -> Vec<RestoreWindow> {
         let mut windows: Vec<RestoreWindow> = Vec::new();
         for base in self.names_of_kind(ObjectKind::BaseBackup) {
-            if windows.last().is_none_or(|last| last.to.lsn < base.after) {
+            if windows.last().is_none_or(|last| last.latest.lsn < base.after) {
                 windows.extend(self.restore_window_of_backup(base));
             }
         }
@@ -90,7 +90,7 @@ impl Catalog {
     }
 
     pub(crate) fn remove(&mut self, name: &ObjectName) {
-        self.bytes -= self.objects.remove(name).unwrap_or(0);
+        self.total_bytes -= self.objects.remove(name).unwrap_or(0);
     }
 
     /// Adds the objects of another catalog.
@@ -148,7 +148,7 @@ impl Catalog {
             .contiguous_log_objects(base.after)
             .map(ObjectName::end_point)
             .filter(|end| end.lsn >= base.upto);
-        Some(RestoreWindow { from: base.end_point(), to: ends.reduce(later)? })
+        Some(RestoreWindow { earliest: base.end_point(), latest: ends.reduce(later)? })
     }
 
     /// Returns the name of an interrupted base backup, if there is one, and the end of the log archived since the

@@ -74,7 +74,7 @@ pub(crate) fn is_confirmed(store: &Store, hold: &ObjectName) -> Result<bool> {
     store.has_object(&confirmation_name(hold))
 }
 
-pub(crate) fn confirm(store: &Store, hold: &ObjectName, clone: &str) -> Result<()> {
+pub(crate) fn confirm_hold(store: &Store, hold: &ObjectName, clone: &str) -> Result<()> {
     store.put_json(&confirmation_name(hold), &clone)?;
     if Time::now().duration_since(hold.time) < UNCONFIRMED_HOLD_TTL / 2 && store.has_object(hold)? {
         return Ok(());

@@ -44,7 +44,7 @@ pub use replay::RestoredVolume;
 pub use restore::{Archive, CatalogSource, CommitTimeFn, ProgressCallback, RestorePlan, RestoreTarget};
 pub use restore_test::{RestoreTest, RestoreTestReport};
 pub use retention::ArchiveLimits;
-pub use store::{bytes_to_free, destroy, enable_long_retries};
+pub use store::{bytes_to_free, destroy_archive, enable_long_retries};
 pub use verify::VerificationReport;
 pub use write_back::{Backtrack, estimate_compressed_bytes, fill_volume};
 

@@ -90,7 +90,9 @@ impl Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             LocationKind::Directory(path) => path.display().fmt(f),
-            LocationKind::S3(bucket, prefix) => write!(f, "s3://{}/{prefix}?{}", bucket.name, bucket.options),
+            LocationKind::S3(bucket, prefix) => {
+                write!(f, "s3://{}/{prefix}?{}", bucket.name, bucket.query_string)
+            }
         }
     }
 }

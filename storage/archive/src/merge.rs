@@ -14,9 +14,9 @@ use crate::store::Store;
 
 /// How many log objects are merged into one. The inputs have the same level (number of earlier merges), and the result
 /// has the next level.
-const FAN_IN: usize = 64;
-/// The minimum number of objects in a merge. Fewer than `FAN_IN` are merged when the next object cannot be included,
-/// for example because it is large.
+const MERGE_FAN_IN: usize = 64;
+/// The minimum number of objects in a merge. Fewer than `MERGE_FAN_IN` are merged when the next object cannot be
+/// included, for example because it is large.
 const MIN_FAN_IN: usize = 4;
 const MERGE_LEVELS: u64 = 2;
 /// How many of the newest log objects are never merged, because standbys and new snapshots read them.
@@ -53,7 +53,7 @@ pub(crate) fn next_objects_to_merge(
                 run.push(*log);
                 weight += usize::from(log.merge_level() + 1 == level);
             }
-            if weight == FAN_IN {
+            if weight == MERGE_FAN_IN {
                 return Some((run, level));
             }
         }
@@ -88,7 +88,8 @@ pub(crate) struct MergedObject {
 pub(crate) fn merge(store: &Store, run: &[ObjectName], level: u64) -> Result<MergedObject> {
     let (after, mut records, mut source_end_points) = (run[0].after, Vec::new(), Vec::new());
     let mut name = ObjectName { upto: after, ..run[0] };
-    for (log, read) in run.iter().zip(parallel_map(run, |log| Ok((store.get(log)?, end_points(store, log)?))))
+    for (log, read) in
+        run.iter().zip(parallel_map(run, |log| Ok((store.get(log)?, original_end_points(store, log)?))))
     {
         let (content, own_ends) = read?;
         records_above_lsn(log, &content, name.upto)?
@@ -107,7 +108,7 @@ pub(crate) fn merge(store: &Store, run: &[ObjectName], level: u64) -> Result<Mer
 }
 
 /// Returns the end LSN and time of a log object, or of each object that it was merged from.
-pub(crate) fn end_points(store: &Store, log: &ObjectName) -> Result<Vec<PointInTime>> {
+pub(crate) fn original_end_points(store: &Store, log: &ObjectName) -> Result<Vec<PointInTime>> {
     if log.merge_level() == 0 {
         return Ok(vec![log.end_point()]);
     }
@@ -158,7 +159,7 @@ mod tests {
                 assert_eq!(catalog.remove_merged(), run);
                 assert_eq!(catalog.contiguous_log_objects(Lsn::ZERO).last(), Some(&name));
             }
-            assert!(catalog.names().len() < 5 * FAN_IN);
+            assert!(catalog.names().len() < 5 * MERGE_FAN_IN);
         }
     }
 }

@@ -49,14 +49,14 @@ pub struct LogMirror {
     /// Returns whether an image of page 0 shows a backtrack in progress. Supplied by the engine, which defines that
     /// page's format.
     is_backtracking: fn(&Page) -> bool,
-    received_end: Mutex<ReceivedEnd>,
+    received_end: Mutex<ReceivedLogEnd>,
     /// The received log objects that have not been applied to the standby's pages yet.
     unapplied_objects: Mutex<VecDeque<ObjectName>>,
 }
 
 /// The end of the received log.
 #[derive(Clone, Copy)]
-struct ReceivedEnd {
+struct ReceivedLogEnd {
     /// The newest received log object.
     last_object: ObjectName,
     /// If a backtrack (an in-place rewind of the volume) has started and its end has not been received, the LSN just
@@ -70,7 +70,7 @@ struct BacktrackMarker {
     is_backtracking: bool,
 }
 
-impl ReceivedEnd {
+impl ReceivedLogEnd {
     fn add_object(&mut self, name: ObjectName, marks: &[BacktrackMarker]) {
         // Objects may overlap.
         for mark in marks.iter().filter(|mark| mark.previous_lsn >= self.last_object.upto) {
@@ -106,7 +106,7 @@ impl LogMirror {
         // The origin may have been saved in the middle of a backtrack, so that the backtrack's start is before the
         // origin's LSN.
         let lsn_before_backtrack = is_backtracking(&origin.read_page(PageId::new(0))?).then_some(Lsn::ZERO);
-        let mut end = ReceivedEnd {
+        let mut end = ReceivedLogEnd {
             last_object: ObjectName { upto: lsn, ..ObjectName::default() },
             lsn_before_backtrack,
         };

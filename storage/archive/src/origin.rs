@@ -282,7 +282,7 @@ impl Origin {
     pub fn read_page(&self, id: PageId) -> Result<Page> {
         let mut state = self.state.lock();
         self.unpack_part(&mut state, id.get() / PART_PAGES)?;
-        state.pages.read_copy(id)
+        state.pages.cloned_page(id)
     }
 
     /// Returns the number of parts (page ranges) in the origin.
@@ -401,7 +401,7 @@ impl Origin {
             }
             Ok(())
         };
-        for (name, content) in objects.iter().zip(self.get_all(objects)?) {
+        for (name, content) in objects.iter().zip(self.read_objects(objects)?) {
             match name.kind {
                 ObjectKind::Images => pages.extend(
                     parse_page_images(name, &content)?.into_iter().map(|page| (page.page_id(), page)),

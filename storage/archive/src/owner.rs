@@ -46,17 +46,17 @@ struct StoredOwner {
     owner: Option<(u64, u64, [u64; 3])>,
     sealed_by: Option<u64>,
     fences: Vec<(u64, u64)>,
-    departure: Option<StoredDeparture>,
+    departure: Option<StoredSwitchReason>,
     heartbeat: Heartbeat,
     listing: Option<ObjectName>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct StoredDeparture(#[serde(with = "DepartureName")] pub(crate) FolderSwitchReason);
+pub(crate) struct StoredSwitchReason(#[serde(with = "SwitchReasonName")] pub(crate) FolderSwitchReason);
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "FolderSwitchReason")]
-enum DepartureName {
+enum SwitchReasonName {
     #[serde(rename = "moved")]
     ClusterMoved,
     #[serde(rename = "rival")]
@@ -107,7 +107,7 @@ impl OwnerObject {
             }),
             sealed_by: record.sealing_writer_id,
             fences: record.fences.iter().map(|(epoch, end)| (epoch.get(), end.get())).collect(),
-            departure: record.folder_switch_reason.map(StoredDeparture),
+            departure: record.folder_switch_reason.map(StoredSwitchReason),
             heartbeat: self.heartbeat,
             listing: self.saved_listing,
         };

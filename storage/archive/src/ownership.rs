@@ -15,7 +15,7 @@ use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::merge::MergedObject;
 use crate::name::{ObjectKind, ObjectName};
-use crate::owner::{OwnerObject, StoredDeparture};
+use crate::owner::{OwnerObject, StoredSwitchReason};
 use crate::restore::CommitTimeFn;
 use crate::store::{Store, VOLUME_PREFIX};
 
@@ -33,7 +33,7 @@ struct StoredClaim {
     home: Option<[u64; 3]>,
     #[serde(default)]
     tokens: Vec<u64>,
-    left: Option<(u64, StoredDeparture)>,
+    left: Option<(u64, StoredSwitchReason)>,
 }
 
 /// An archive folder that this writer owns.
@@ -84,7 +84,7 @@ impl OwnedFolder {
                 OwnershipStep::SearchFolders => core.on_folders(list_owner_records(location)?),
                 OwnershipStep::ReadOwnerRecord(folder) => {
                     owner = read_owner_object(place(folder))?;
-                    core.on_record(folder, owner.record.clone());
+                    core.on_owner_record(folder, owner.record.clone());
                 }
                 OwnershipStep::WriteOwnerRecord(folder, record) => {
                     (owner.record, owner.heartbeat.is_last) = (record.clone(), false);
@@ -125,7 +125,7 @@ impl OwnedFolder {
                         core,
                     });
                 }
-                OwnershipStep::Deposed(by) => return Err(VolumeError::Fenced { by }.into()),
+                OwnershipStep::Deposed(newer_epoch) => return Err(VolumeError::Fenced { newer_epoch }.into()),
             }
         }
     }
@@ -157,7 +157,7 @@ impl OwnedFolder {
     }
 
     /// Writes a damaged object again.
-    pub(crate) fn rewrite(&mut self, name: ObjectName, content: &[u8]) -> Result<()> {
+    pub(crate) fn rewrite_damaged(&mut self, name: ObjectName, content: &[u8]) -> Result<()> {
         let newest = self.last_written_object;
         let put = self.confirm_ownership().and_then(|_| self.put(name, content));
         self.last_written_object = newest;
@@ -191,7 +191,7 @@ impl OwnedFolder {
     pub(crate) fn confirm_ownership(&self) -> Result<OwnerObject> {
         let has_previous = self.last_written_object.map_or(Ok(true), |name| self.store.has_object(&name))?;
         let owner = OwnerObject::read(&self.store)?;
-        match self.core.confirms_upload(&owner.record, has_previous) {
+        match self.core.is_upload_archived(&owner.record, has_previous) {
             true => Ok(owner),
             false => Err(ArchiveError::Conflict(self.store.location.to_string())),
         }
@@ -337,7 +337,9 @@ fn encode(claim: &ArchiveClaim) -> Vec<u8> {
         epoch: claim.epoch.get(),
         home: claim.location.map(|home| [home.id, home.path_hash, home.device_id]),
         tokens: claim.writer_ids.clone(),
-        left: claim.unrecorded_folder_switch.map(|(folder, departure)| (folder, StoredDeparture(departure))),
+        left: claim
+            .unrecorded_folder_switch
+            .map(|(folder, departure)| (folder, StoredSwitchReason(departure))),
     };
     serde_json::to_vec(&stored).expect("texts and numbers are JSON")
 }

@@ -28,7 +28,7 @@ impl ScratchPages {
         self.dirty_pages.keys().map(|id| id.get() + 1).fold(self.file_page_count, u64::max)
     }
 
-    pub(crate) fn read_copy(&self, id: PageId) -> Result<Page> {
+    pub(crate) fn cloned_page(&self, id: PageId) -> Result<Page> {
         self.dirty_pages.get(&id).cloned().map_or_else(|| read(&self.file, self.file_page_count, id), Ok)
     }
 
@@ -105,7 +105,7 @@ mod tests {
         apply_op(page, &Op::Initialise { kind: PageKind::new(7), special: b"x" }).expect("it fits");
         let expected = [Page::never_written(hole), page.clone()];
         assert!(pages.write_dirty_pages().is_err());
-        assert!([hole, changed].map(|id| pages.read_copy(id).expect("read")) == expected);
+        assert!([hole, changed].map(|id| pages.cloned_page(id).expect("read")) == expected);
     }
 
     #[test]
@@ -119,7 +119,7 @@ mod tests {
         pages.write_dirty_pages().expect("written");
         assert!(
             pages.page_count() == 4
-                && [looked_at, hole, changed].map(|id| pages.read_copy(id).expect("read")) == expected
+                && [looked_at, hole, changed].map(|id| pages.cloned_page(id).expect("read")) == expected
         );
     }
 }

@@ -37,7 +37,11 @@ impl<'a> RestoredVolume<'a> {
         self.pages.page_mut(id)
     }
 
-    pub(crate) fn begin(archive: &'a Archive, base_backup: ObjectName, scratch: &Path) -> Result<Self> {
+    pub(crate) fn from_base_backup(
+        archive: &'a Archive,
+        base_backup: ObjectName,
+        scratch: &Path,
+    ) -> Result<Self> {
         let (contents, pages) =
             (archive.store.get_json::<BaseBackupContents>(&base_backup)?, ScratchPages::new(scratch)?);
         Ok(Self {

@@ -99,7 +99,7 @@ impl RestorePlan {
 #[derive(Clone, Copy, Debug)]
 pub enum CatalogSource {
     /// List all objects in the store.
-    Store,
+    FullListing,
     /// Take the names of older objects from the base backups' manifests and from a list saved in the archive. Ask the
     /// store to list only the newer ones. A lost object is then noticed only when it is read.
     SavedListing,
@@ -126,7 +126,7 @@ impl Archive {
         // Read the heartbeat before listing, so that the listing must reach at least as far.
         let OwnerObject { saved_listing, heartbeat, .. } = OwnerObject::read(&store)?;
         let mut catalog = match source {
-            CatalogSource::Store => store.list()?,
+            CatalogSource::FullListing => store.list()?,
             CatalogSource::SavedListing => listing::load_catalog(&store, saved_listing)?.0,
         };
         // A listing may miss a concurrently written object and still show a later one.
@@ -196,7 +196,7 @@ impl Archive {
         };
         let leads_there = |base: &&ObjectName| {
             let window = self.catalog.restore_window_of_backup(base);
-            window.is_some_and(|window| (window.from.lsn..=window.to.lsn).contains(&max_lsn))
+            window.is_some_and(|window| (window.earliest.lsn..=window.latest.lsn).contains(&max_lsn))
                 && timed.is_none_or(|(from, until)| {
                     base.upto <= from.lsn || (Time(from.time_us)..=until).contains(&base.time)
                 })
@@ -250,7 +250,7 @@ impl Archive {
         let mut bases = plan.base_backups.clone();
         loop {
             let base = bases.pop().expect("a plan has a base backup");
-            let begun = RestoredVolume::begin(self, base, scratch);
+            let begun = RestoredVolume::from_base_backup(self, base, scratch);
             match begun.and_then(|mut past| past.replay(plan, commit_time, progress).map(|()| past)) {
                 Err(ref error @ ArchiveError::Damaged { ref name, .. })
                     if name.kind != ObjectKind::Log && !bases.is_empty() =>

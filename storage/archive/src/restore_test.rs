@@ -67,10 +67,10 @@ impl RestoreTest<'_> {
     /// `Damaged` or `Inconsistent` when the archive is faulty. Any other error means that the test was inconclusive.
     pub fn run(&self, lsn: Lsn, progress: ProgressCallback<'_>) -> Result<RestoreTestReport> {
         let (time, store) = (Time::now(), Store::open_with_current_key(self.folder.clone())?);
-        let archive = Archive::from_store(store, CatalogSource::Store)?;
+        let archive = Archive::from_store(store, CatalogSource::FullListing)?;
         let plan =
             archive.plan(&RestoreTarget::Lsn(lsn)).map_err(|error| archive.unrestorable_error(&error))?;
-        match self.compare(&archive, &plan, progress) {
+        match self.compare_with_volume(&archive, &plan, progress) {
             Err(ArchiveError::Damaged { .. } | ArchiveError::Inconsistent(_))
                 if archive.has_expired(&plan)? =>
             {
@@ -89,7 +89,12 @@ impl RestoreTest<'_> {
         }
     }
 
-    fn compare(&self, archive: &Archive, plan: &RestorePlan, progress: ProgressCallback<'_>) -> Result<u64> {
+    fn compare_with_volume(
+        &self,
+        archive: &Archive,
+        plan: &RestorePlan,
+        progress: ProgressCallback<'_>,
+    ) -> Result<u64> {
         plan.config_files_object
             .ok_or_else(|| ArchiveError::Inconsistent(MISSING_CONFIG_FILES_MESSAGE.into()))?;
         archive.config_files(plan)?;
@@ -124,8 +129,10 @@ impl RestoreTest<'_> {
         }
         if !changed.expected_versions.is_empty() {
             self.archiver.submit_and_wait(ArchiveRequest::Flush)?;
-            changed
-                .compare(&Archive::from_store(archive.store.clone(), CatalogSource::Store)?, plan.max_lsn)?;
+            changed.compare(
+                &Archive::from_store(archive.store.clone(), CatalogSource::FullListing)?,
+                plan.max_lsn,
+            )?;
         }
         Ok(page_count)
     }

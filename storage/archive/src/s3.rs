@@ -16,7 +16,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Bucket {
     pub(crate) name: String,
     /// The URL's query string, as written.
-    pub(crate) options: String,
+    pub(crate) query_string: String,
     region: Option<String>,
     endpoint: Option<String>,
     credentials: CredentialSource,
@@ -38,7 +38,7 @@ impl Bucket {
         if !is_plain(name, "-._") {
             return Err("a bucket name may contain only letters, digits, \"-\", \".\" and \"_\"".into());
         }
-        let mut bucket = Self { name: name.into(), options: options.into(), ..Self::default() };
+        let mut bucket = Self { name: name.into(), query_string: options.into(), ..Self::default() };
         for option in options.split_terminator('&') {
             match option.split_once('=').unwrap_or((option, "")) {
                 ("region", region) if is_plain(region, "-") => bucket.region = Some(region.into()),

@@ -77,7 +77,8 @@ impl Archive {
     /// # Errors
     /// When the snapshot does not exist or is unfinished, or the store fails.
     pub fn open_snapshot(&self, name: &str) -> Result<Archive> {
-        let snapshot = Archive::open(&self.existing_snapshot_location(name)?, crate::CatalogSource::Store)?;
+        let snapshot =
+            Archive::open(&self.existing_snapshot_location(name)?, crate::CatalogSource::FullListing)?;
         if snapshot.catalog.names_of_kind(ObjectKind::BaseBackup).next().is_none() {
             return Err(ArchiveError::Unsatisfiable(format!("snapshot \"{name}\" is unfinished")));
         }

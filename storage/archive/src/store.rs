@@ -42,14 +42,14 @@ use crate::name::{ObjectKind, ObjectName};
 use crate::parallel::parallel_map;
 use crate::s3;
 pub(crate) use conditional::ObjectVersion;
-pub use deletion::destroy;
+pub use deletion::destroy_archive;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
 const MAX_CONTENT_BYTES: u64 = 64 << 20;
 /// The space that the archive leaves free on its file system, which the volume may share. Capped at a sixteenth of a
 /// small file system.
-const RESERVE_BYTES: u64 = 256 << 20;
+const MIN_FREE_BYTES: u64 = 256 << 20;
 /// The staging folder that holds an object until it is durable.
 const STAGING_FOLDER: &str = "incoming";
 /// The name prefix of each volume's folder.
@@ -236,7 +236,7 @@ impl Store {
     /// Builds a writer's catalog of all objects except the log. The names of page images come from the base backups'
     /// manifests, and the store lists only newer images. Older images that no manifest names are therefore not
     /// included.
-    pub(crate) fn list_by_manifests(&self) -> Result<Catalog> {
+    pub(crate) fn catalog_from_manifests(&self) -> Result<Catalog> {
         let mut catalog = self.list_kinds(&[
             ObjectKind::BaseBackup,
             ObjectKind::RestorePoint,
@@ -404,7 +404,7 @@ impl Store {
 
     /// Whether an object is encrypted with the key that a new object would use, or is unencrypted when encryption is
     /// off.
-    pub(crate) fn has_current_key(&self, name: &ObjectName) -> Result<bool> {
+    pub(crate) fn uses_current_key(&self, name: &ObjectName) -> Result<bool> {
         let object = self.read(name)?;
         let used = KeyId::from_ciphertext(verified_payload(name, &object)?)
             .filter(|_| object.starts_with(ENCRYPTED_MAGIC));
@@ -563,7 +563,7 @@ pub(crate) fn check_free_space(directory: &Path) -> io::Result<()> {
 pub fn bytes_to_free(directory: &Path, needed_bytes: u64) -> io::Result<u64> {
     let space = rustix::fs::statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
-    let wanted_bytes = needed_bytes.saturating_add(RESERVE_BYTES.min(bytes(space.f_blocks) / 16));
+    let wanted_bytes = needed_bytes.saturating_add(MIN_FREE_BYTES.min(bytes(space.f_blocks) / 16));
     // Some file systems do not report a size.
     Ok(if space.f_blocks == 0 { 0 } else { wanted_bytes.saturating_sub(bytes(space.f_bavail)) })
 }

@@ -8,7 +8,7 @@ use redoubt_protocol::{ClockStamp, LogRangeForTime, TimeLookupResult, find_time_
 
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result};
-use crate::merge::end_points;
+use crate::merge::original_end_points;
 use crate::name::{ObjectKind, ObjectName};
 use crate::point_in_time::{PgLsn, Time};
 use crate::restore::{Archive, CommitTimeFn, RestoreTarget};
@@ -56,7 +56,7 @@ impl Archive {
                 && (at == 0
                     || log[at - 1].time < time
                     || log.get(at + 1).is_some_and(|next| next.time < name.time));
-            let ends = match may_pass.then(|| end_points(&self.store, name)) {
+            let ends = match may_pass.then(|| original_end_points(&self.store, name)) {
                 // The commit times in the records still determine the exact stopping point.
                 None | Some(Err(ArchiveError::Damaged { .. })) => vec![name.end_point()],
                 Some(ends) => ends?,

@@ -25,7 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of times that a request is retried when a bucket rejects it, in case credentials are being renewed. More
 /// rejections may mean that different credentials are needed, which requires a new process.
-const MAX_REJECTIONS: u32 = 10;
+const MAX_REJECTION_RETRIES: u32 = 10;
 
 impl RestoredVolume<'_> {
     /// Estimates the space that the restored pages will take on a storage node, which compresses each page separately.
@@ -33,7 +33,7 @@ impl RestoredVolume<'_> {
     /// # Errors
     /// When the temporary file fails.
     pub fn estimate_compressed_bytes(&self) -> Result<u64> {
-        estimate_compressed_bytes(self.pages.page_count(), |at| self.pages.read_copy(PageId::new(at)))
+        estimate_compressed_bytes(self.pages.page_count(), |at| self.pages.cloned_page(PageId::new(at)))
     }
 
     /// Writes all restored pages to a volume. The volume's LSNs must start above `self.lsn`, because indexes store LSNs
@@ -43,7 +43,7 @@ impl RestoredVolume<'_> {
     /// # Errors
     /// When the volume or the temporary file fails.
     pub fn write_to_volume(&self, volume: &Volume, progress: ProgressCallback<'_>) -> Result<()> {
-        fill_volume(volume, self.pages.page_count(), |id| self.pages.read_copy(id), progress)
+        fill_volume(volume, self.pages.page_count(), |id| self.pages.cloned_page(id), progress)
     }
 }
 
@@ -61,7 +61,7 @@ impl Backtrack {
     ///
     /// # Errors
     /// When a required object is missing from the archive, or the object store fails.
-    pub fn read(
+    pub fn prepare(
         archive: &Archive,
         plan: &RestorePlan,
         commit_time: CommitTimeFn,
@@ -154,7 +154,7 @@ fn retry_transient_errors<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T
             Err(
                 error @ (ArchiveError::Store { .. }
                 | ArchiveError::Volume(VolumeError::DiskFull | VolumeError::DiskFullInDoubt)),
-            ) if refusals <= MAX_REJECTIONS => {
+            ) if refusals <= MAX_REJECTION_RETRIES => {
                 if logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
                     tracing::warn!(%error, "the backtrack is waiting, and will continue when this error is fixed");
                     logged = Some(Instant::now());

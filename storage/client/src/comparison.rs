@@ -19,7 +19,7 @@ use crate::volume::Volume;
 /// The maximum number of pages that one call compares.
 pub const MAX_COMPARED_PAGES: u64 = 64;
 /// The time limit for comparing the copies of pages. It also limits how long the comparison holds back the read floor.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to keep retrying a segment that is behind.
 const RETRY_DURATION: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -156,16 +156,22 @@ struct ComparisonQuery<'a> {
     core: &'a VolumeCore,
     read_point: Lsn,
     pg_tail: Lsn,
-    first: PageId,
+    first_page: PageId,
     page_mask: u64,
-    form: RangeReplyFormat,
+    reply_format: RangeReplyFormat,
     /// The segments that have not sent a final response yet.
     pending_segments: Vec<(NodeId, Address)>,
     responses: Vec<NodeResponse>,
 }
 
 impl<'a> ComparisonQuery<'a> {
-    fn begin(core: &'a VolumeCore, pg: PgId, first: PageId, page_mask: u64, form: RangeReplyFormat) -> Self {
+    fn begin(
+        core: &'a VolumeCore,
+        pg: PgId,
+        first_page: PageId,
+        page_mask: u64,
+        reply_format: RangeReplyFormat,
+    ) -> Self {
         let mut writing = core.write_state.lock();
         let (read_point, pg_tail) = (writing.writer.vdl(), writing.writer.pg_tail(pg).unwrap_or(Lsn::ZERO));
         let mut pending_segments = Vec::new();
@@ -176,7 +182,16 @@ impl<'a> ComparisonQuery<'a> {
         }
         writing.log_tail.comparison_read_points.push(read_point);
         core.update_pinned_read_floor(&mut writing);
-        Self { core, read_point, pg_tail, first, page_mask, form, pending_segments, responses: Vec::new() }
+        Self {
+            core,
+            read_point,
+            pg_tail,
+            first_page,
+            page_mask,
+            reply_format,
+            pending_segments,
+            responses: Vec::new(),
+        }
     }
 
     fn run(mut self, slow: &[NodeId]) -> Result<Vec<NodeResponse>, VolumeError> {
@@ -187,7 +202,7 @@ impl<'a> ComparisonQuery<'a> {
             self.skip_matching_nodes(NotComparedReason::OlderRelease, |node, pg| {
                 !core.transport.supports_comparison(node, pg)
             });
-            self.query_pending_segments(begun + TIMEOUT);
+            self.query_pending_segments(begun + COMPARISON_TIMEOUT);
             if let Some(error) = core.waiters.terminal_error() {
                 return Err(error);
             }
@@ -204,11 +219,15 @@ impl<'a> ComparisonQuery<'a> {
         let ((sender, replies), mut asked) = (mpsc::channel(), Vec::new());
         for (node, to) in self.pending_segments.iter().copied() {
             let Some(epochs) = self.core.write_state.lock().writer.epochs(to) else { continue };
-            let (request, page) = (next_fetch_request(), self.first);
+            let (request, page) = (next_fetch_request(), self.first_page);
             let first_read =
                 ReadPage { to, request, epochs, page, read_point: self.read_point, pg_tail: self.pg_tail };
-            let range =
-                ReadRange { first_read, page_mask: self.page_mask, filter: None, reply_format: self.form };
+            let range = ReadRange {
+                first_read,
+                page_mask: self.page_mask,
+                filter: None,
+                reply_format: self.reply_format,
+            };
             self.core.pending_fetches.lock().insert(request, sender.clone());
             self.core.transport.send(node, Message::ReadRange(range));
             asked.push((to, request));

@@ -93,9 +93,9 @@ struct DirtyFlags {
 enum DrainOutcome {
     AllSent,
     /// Some messages are left, because the pacing or the transport does not allow sending them yet.
-    NotDue,
+    NotYetSendable,
     /// Some messages are left, because the byte limit was reached.
-    OverLimit,
+    ByteLimitReached,
 }
 
 /// The writer state machine, and the groups that have something to send.
@@ -184,7 +184,7 @@ impl WriteState {
         let has_records = self.dirty_flags[pg.get() as usize].has_records;
         while !due.is_empty() {
             if *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0) {
-                return DrainOutcome::OverLimit;
+                return DrainOutcome::ByteLimitReached;
             }
             self.writer.send_next(due, |node, message| {
                 if let Message::Append(Append { batch: Some(batch), .. }) = &message {
@@ -197,7 +197,11 @@ impl WriteState {
             }
             due = self.writer.still_due_segments(due, load.pace);
         }
-        if self.writer.has_any_pending_message(pg) { DrainOutcome::NotDue } else { DrainOutcome::AllSent }
+        if self.writer.has_any_pending_message(pg) {
+            DrainOutcome::NotYetSendable
+        } else {
+            DrainOutcome::AllSent
+        }
     }
 
     /// Registers a group's segments, which must exist. The writer then queries their positions and sends the records
@@ -305,7 +309,7 @@ impl VolumeCore {
         // Load `lsn_to_announce` after raising the floor. `request_announcement` does the reverse, so one of the two sees
         // the other.
         if before < lsn.get() && lsn.get() >= self.lsn_to_announce.load(Ordering::SeqCst) {
-            self.announce_if_requested(&mut self.write_state.lock());
+            self.announce_positions_if_requested(&mut self.write_state.lock());
         }
     }
 
@@ -315,10 +319,10 @@ impl VolumeCore {
         let mut writing = self.write_state.lock();
         // If several shards are waiting, the lowest LSN is announced first. The other shards repeat their requests.
         self.lsn_to_announce.fetch_min(lsn.get(), Ordering::SeqCst);
-        self.announce_if_requested(&mut writing);
+        self.announce_positions_if_requested(&mut writing);
     }
 
-    fn announce_if_requested(&self, writing: &mut WriteState) {
+    fn announce_positions_if_requested(&self, writing: &mut WriteState) {
         let wanted = self.lsn_to_announce.load(Ordering::SeqCst);
         if writing.writer.vdl().min(self.read_floor()).get() >= wanted {
             self.lsn_to_announce.store(u64::MAX, Ordering::SeqCst);
@@ -337,7 +341,7 @@ impl VolumeCore {
         let floors = writing.log_tail.followers.values().map(|wants| wants.pinned_read_floor);
         let lowest = floors.chain(writing.log_tail.comparison_read_points.iter().copied()).min();
         self.pinned_read_floor.store(lowest.unwrap_or(Lsn::MAX).get(), Ordering::SeqCst);
-        self.announce_if_requested(writing);
+        self.announce_positions_if_requested(writing);
     }
 
     /// The effective read floor: the one requested by the engine, or the lowest LSN pinned by a follower or a page
@@ -391,7 +395,7 @@ impl VolumeCore {
         writing.last_probed_group =
             (writing.last_probed_group + 1) % writing.writer.group_count().max(1) as u32;
         let probed = PgId::new(writing.last_probed_group);
-        writing.writer.refresh_positions(probed);
+        writing.writer.resend_vdl(probed);
         if writing.last_probed_group > 0 {
             questions.extend(writing.status_requests(probed, RequestId::new(0)));
         }
@@ -412,9 +416,9 @@ impl VolumeCore {
         let mut writing = self.write_state.lock();
         let writing = &mut *writing;
         // Only newly sent records are timed. Records that were sent earlier would appear faster than they are.
-        if writing.reset_buffered_bytes() && writing.throttle.machine.is_active() {
+        if writing.reset_buffered_bytes() && writing.throttle.state_machine.is_active() {
             let now_us = writing.throttle.clock_us(Instant::now());
-            writing.throttle.machine.on_send(now_us, writing.writer.backlog());
+            writing.throttle.state_machine.on_send(now_us, writing.writer.backlog());
         }
         let floor = self.read_floor().min(writing.writer.vdl());
         if floor > writing.writer.read_floor() {
@@ -431,7 +435,7 @@ impl VolumeCore {
             }
             let Some(pg) = writing.dirty_groups.pop_front() else { break };
             let unsent = writing.drain_group(pg, load, &mut loaded_bytes, send);
-            is_left |= unsent == DrainOutcome::OverLimit;
+            is_left |= unsent == DrainOutcome::ByteLimitReached;
             if unsent != DrainOutcome::AllSent {
                 // Requeue at the back, because VDL only advances once the records of every group are sent.
                 writing.dirty_groups.push_back(pg);
@@ -462,7 +466,7 @@ impl VolumeCore {
         let mut writing = self.write_state.lock();
         let before = (writing.writer.vdl(), writing.writer.unacked_bytes());
         for message in messages.iter() {
-            writing.clear_failure(message);
+            writing.clear_segment_failure(message);
             if let Message::Status(status) = message {
                 self.lease_confirmation.on_status(status, &writing.writer);
                 // The segment may not have been ready for the last announcement, or may have lost it, so allow a
@@ -475,7 +479,7 @@ impl VolumeCore {
                     writing.mark_dirty(address.pg, true);
                     wake = true;
                 }
-                WriterEvent::Fenced { by } => fenced = Some(by),
+                WriterEvent::Fenced { newer_epoch } => fenced = Some(newer_epoch),
                 WriterEvent::SegmentFailed(address, reason) => writing.record_failure(address, reason),
                 WriterEvent::StaleMembership(address) => {
                     let known = writing.writer.membership(address.pg).map(|known| known.epoch());
@@ -492,14 +496,14 @@ impl VolumeCore {
             writing.disk_full.full_since = None;
             // Done under the lock, so that the published VDL only increases.
             due = self.waiters.advance(after.0);
-            self.announce_if_requested(&mut writing);
+            self.announce_positions_if_requested(&mut writing);
         }
         let mut admitted = None;
-        if after.0 > before.0 && writing.throttle.machine.is_active() {
+        if after.0 > before.0 && writing.throttle.state_machine.is_active() {
             let now_us = writing.throttle.clock_us(Instant::now());
-            writing.throttle.machine.on_durable(now_us, after.0, self.awaited_lsn());
+            writing.throttle.state_machine.on_durable(now_us, after.0, self.awaited_lsn());
             // The remaining records that the throttle is timing may have been held back until this batch was durable.
-            wake |= writing.throttle.machine.is_active();
+            wake |= writing.throttle.state_machine.is_active();
             admitted = writing.throttle.next_waiting_session();
         }
         drop(writing);
@@ -514,7 +518,7 @@ impl VolumeCore {
             wake |= self.awaited_lsn() > after.0;
         }
         if let Some(by) = fenced {
-            self.terminate(VolumeError::Fenced { by });
+            self.terminate(VolumeError::Fenced { newer_epoch: by });
         }
         if wake {
             self.notify_transport();
@@ -576,7 +580,7 @@ impl VolumeCore {
 
 impl WriteState {
     /// Removes a segment from the failed segments when it sends any message other than a rejection.
-    fn clear_failure(&mut self, message: &Message) {
+    fn clear_segment_failure(&mut self, message: &Message) {
         if !self.failed_segments.is_empty() && !matches!(message, Message::Rejected(_)) {
             self.failed_segments.remove(&message.address());
         }

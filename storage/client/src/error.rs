@@ -8,10 +8,10 @@ use redoubt_protocol::{DecisionError, DecodeError};
 pub enum VolumeError {
     /// A newer writer has opened the volume, so this writer is terminated. A commit that was in progress may still have
     /// become durable.
-    #[error("this writer was fenced by a newer one (volume epoch {by})")]
+    #[error("this writer was fenced by a newer one (volume epoch {newer_epoch})")]
     Fenced {
         /// The volume epoch of the newer writer.
-        by: VolumeEpoch,
+        newer_epoch: VolumeEpoch,
     },
     /// Too few segments respond. A commit that was in progress may still have become durable.
     #[error("the volume is not available: {0}")]
@@ -66,10 +66,10 @@ pub enum OpenError {
     #[error("a volume exists here already")]
     AlreadyExists,
     /// Another writer has started to open the volume with a newer epoch.
-    #[error("another writer is opening the volume (volume epoch {by})")]
+    #[error("another writer is opening the volume (volume epoch {newer_epoch})")]
     Superseded {
         /// The other writer's epoch.
-        by: VolumeEpoch,
+        newer_epoch: VolumeEpoch,
     },
     /// Too few segments responded in time.
     #[error("the volume is not available: {0}")]

@@ -20,14 +20,14 @@ use crate::ranges;
 use crate::throttle::{Backpressure, unlock_and_notify};
 
 /// The approximate maximum size of a [`RecordRange`]. A range always ends at a mini-transaction boundary.
-pub const RECORD_RANGE_BYTES: usize = 4 << 20;
+pub const MAX_RECORD_RANGE_BYTES: usize = 4 << 20;
 /// The number of bytes of records that a log follower requests from a protection group at a time. It is enough for the
 /// group's share of any one mini-transaction.
 const FETCH_BYTES: u32 = 2 * MAX_MTR_BYTES as u32;
 /// The initial timeout for a request to one segment. It doubles after each expiry, and after a response it becomes
 /// twice the response time.
 const INITIAL_TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_TIMEOUT: Duration = Duration::from_secs(320);
+const MAX_FETCH_TIMEOUT: Duration = Duration::from_secs(320);
 /// How often a log follower that is waiting for a response checks whether one can still arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -85,12 +85,12 @@ impl LogFollower {
     pub fn read_records(&self, after: Lsn, upto: Lsn) -> Result<Option<RecordRange>, VolumeError> {
         assert!(upto <= self.core.waiters.vdl(), "record {upto} may yet be voided");
         let mut stretch = RecordRange { last_lsn: after, records: Vec::new() };
-        while stretch.last_lsn < upto && stretch.records.len() < RECORD_RANGE_BYTES {
+        while stretch.last_lsn < upto && stretch.records.len() < MAX_RECORD_RANGE_BYTES {
             // Grow the buffer here rather than under the lock.
             let (len, spare) = (stretch.records.len(), stretch.records.spare_capacity_mut().len());
             if spare < len.min(MAX_MTR_BYTES) {
                 // Doubling would reach a size for which the allocator creates a new mapping every time.
-                stretch.records.reserve_exact((3 * len).min(RECORD_RANGE_BYTES + MAX_MTR_BYTES - len));
+                stretch.records.reserve_exact((3 * len).min(MAX_RECORD_RANGE_BYTES + MAX_MTR_BYTES - len));
             }
             if !self.core.write_state.lock().log_tail.extend_range(&mut stretch, upto) {
                 break;
@@ -195,7 +195,7 @@ impl LogFollower {
         for record in all {
             if record.header().prev_volume_lsn != last
                 || record.lsn() > upto
-                || whole_bytes >= RECORD_RANGE_BYTES
+                || whole_bytes >= MAX_RECORD_RANGE_BYTES
             {
                 break;
             }
@@ -263,7 +263,7 @@ impl LogFollower {
         if begun.elapsed() >= patience
             || matches!(answer, Some(Message::Records(Records { batch: Some(_), .. })))
         {
-            *self.timeout.lock() = (2 * begun.elapsed()).clamp(INITIAL_TIMEOUT, MAX_TIMEOUT);
+            *self.timeout.lock() = (2 * begun.elapsed()).clamp(INITIAL_TIMEOUT, MAX_FETCH_TIMEOUT);
         }
         self.core.pending_fetches.lock().remove(&fetch.request);
         self.core.waiters.terminal_error().map_or(Ok(answer), Err)

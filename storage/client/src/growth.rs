@@ -23,15 +23,15 @@ use crate::transport::Transport;
 const GROUP_BATCH_SIZE: usize = 512;
 
 /// The next ID for a request to create segments.
-static NEXT_REQUEST: AtomicU64 = AtomicU64::new(1);
+static NEXT_CREATE_REQUEST_ID: AtomicU64 = AtomicU64::new(1);
 
 pub(crate) fn next_create_request() -> RequestId {
-    RequestId::new(CREATE_REQUEST_BIT | NEXT_REQUEST.fetch_add(1, Ordering::Relaxed))
+    RequestId::new(CREATE_REQUEST_BIT | NEXT_CREATE_REQUEST_ID.fetch_add(1, Ordering::Relaxed))
 }
 
 /// Runs the state machine that adds one protection group to the volume.
 pub(crate) struct AddGroupDriver {
-    machine: AddGroupCore,
+    state_machine: AddGroupCore,
     started_at: Instant,
 }
 
@@ -46,14 +46,14 @@ impl AddGroupDriver {
     ) -> Result<Self, VolumeError> {
         restore_layout_if_stale(metadata, layout)?;
         placement.active_nodes = read_volume_record(metadata)?.0.nodes;
-        let machine = AddGroupCore::new(
+        let state_machine = AddGroupCore::new(
             layout,
             history,
             next_create_request(),
             placement.choose_nodes_for_group(layout.counters.group_count, copies, has_tails),
             has_tails,
         );
-        Ok(Self { machine, started_at: Instant::now() })
+        Ok(Self { state_machine, started_at: Instant::now() })
     }
 
     /// Drives the state machine until it has finished adding the group. An error in the outer result means that the
@@ -69,18 +69,18 @@ impl AddGroupDriver {
         let pg = PgId::new(layout.counters.group_count);
         let (mut volume, mut group_revision) = (None, None);
         loop {
-            keep_up(&mut self.machine);
-            match self.machine.next_step(self.started_at.elapsed().as_millis() as u64) {
+            keep_up(&mut self.state_machine);
+            match self.state_machine.next_step(self.started_at.elapsed().as_millis() as u64) {
                 AddGroupStep::ReadVolume => {
                     volume = find_volume_record(metadata)?;
-                    self.machine.on_volume_read(
+                    self.state_machine.on_volume_read(
                         volume.as_ref().map_or(VolumeCounters::NONE, |(record, _)| record.counters()),
                     );
                 }
                 AddGroupStep::ReadGroup => {
                     let stored = find_group(metadata, pg.get())?;
                     group_revision = stored.as_ref().map(|stored| stored.revision);
-                    self.machine.on_group_read(stored.as_ref().map(|stored| &*stored.membership));
+                    self.state_machine.on_group_read(stored.as_ref().map(|stored| &*stored.membership));
                 }
                 AddGroupStep::WriteVolume(VolumeCounters { next_segment_id, group_count, .. }) => {
                     let (record, revision) = volume.take().expect("the record is read before it is written");
@@ -97,13 +97,13 @@ impl AddGroupDriver {
                 }
                 AddGroupStep::Wait(until_ms) => {
                     for message in wait(self.started_at + Duration::from_millis(until_ms))? {
-                        self.machine.on_message(&message);
+                        self.state_machine.on_message(&message);
                     }
                 }
                 AddGroupStep::RestoreLayout => {
                     restore_layout_if_stale(
                         metadata,
-                        &VolumeLayout { counters: self.machine.known_counters(), ..layout.clone() },
+                        &VolumeLayout { counters: self.state_machine.known_counters(), ..layout.clone() },
                     )?;
                 }
                 AddGroupStep::Done(outcome) => return Ok(outcome),
@@ -112,7 +112,7 @@ impl AddGroupDriver {
     }
 
     fn handle_write_result(&mut self, result: Result<(), MetadataError>) -> Result<(), MetadataError> {
-        self.machine.on_write_result(result.is_ok());
+        self.state_machine.on_write_result(result.is_ok());
         if result == Err(MetadataError::Conflict) { Ok(()) } else { result }
     }
 }
@@ -120,7 +120,7 @@ impl AddGroupDriver {
 impl From<AddGroupError> for VolumeError {
     fn from(error: AddGroupError) -> Self {
         match error {
-            AddGroupError::Fenced(by) => Self::Fenced { by },
+            AddGroupError::Fenced(newer_epoch) => Self::Fenced { newer_epoch },
             AddGroupError::Conflict => {
                 Self::Unavailable("another process has added a protection group".into())
             }
@@ -295,7 +295,7 @@ impl VolumeCore {
             }
         };
         let keep_up = |growth: &mut AddGroupCore| {
-            let mut members = self.membership_changes.machine.lock();
+            let mut members = self.membership_changes.state_machine.lock();
             growth.sync_with_writer(&self.write_state.lock().writer, &mut members);
         };
         let outcome = growth

@@ -20,7 +20,7 @@ use crate::volume::Volume;
 
 /// How long a layout survey (a query of which segments each node stores) waits for the remaining nodes once it has a
 /// tentative result.
-const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
+const SURVEY_STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for a layout survey (a query of which segments each node stores). A survey that took longer is
 /// repeated, because the metadata store may have changed and been restored in the meantime.
 const SURVEY_REPEAT_THRESHOLD: Duration = Duration::from_secs(2);
@@ -94,7 +94,7 @@ pub(crate) fn restore_layout_if_stale(
         let found = find_volume_record(metadata)?;
         let counters = found.as_ref().map_or(VolumeCounters::NONE, |(record, _)| record.counters());
         if counters.volume_epoch > layout.counters.volume_epoch {
-            return Err(VolumeError::Fenced { by: counters.volume_epoch });
+            return Err(VolumeError::Fenced { newer_epoch: counters.volume_epoch });
         }
         if !counters.is_behind(layout.counters) {
             return Ok(());
@@ -136,8 +136,9 @@ fn run_survey(
                 heard_at = deadline;
             }
         }
-        if let Some(found) =
-            survey.outcome().filter(|found| !found.is_tentative || heard_at.elapsed() >= STRAGGLER_TIMEOUT)
+        if let Some(found) = survey
+            .outcome()
+            .filter(|found| !found.is_tentative || heard_at.elapsed() >= SURVEY_STRAGGLER_TIMEOUT)
         {
             return Ok(found.layout);
         }

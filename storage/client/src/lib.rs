@@ -34,7 +34,7 @@ pub use comparison::{ComparedPage, Comparison, MAX_COMPARED_PAGES, NotComparedRe
 pub use decompression::decompress;
 pub use disk_full::FreeingSpaceGuard;
 pub use error::{MetadataError, OpenError, VolumeError};
-pub use follower::{LogFollower, RECORD_RANGE_BYTES, RecordRange};
+pub use follower::{LogFollower, MAX_RECORD_RANGE_BYTES, RecordRange};
 pub use inheritance::{CloneOrigin, OpenOriginFn};
 pub use metadata::{MemoryMetadata, MetadataStore, ValueWithRevision, newest_epoch};
 pub use mirror::{MIRRORED_KEYS, MirroredMetadata, without_version};
@@ -46,7 +46,7 @@ pub use redoubt_protocol::{
 };
 pub use startup::{MessageReceiver, OpenOptions, VolumeParameters, WriterOptions};
 pub use throttle::{
-    Backpressure, DeferredThrottle, SessionWrites, ThrottleWait, is_admission_overdue,
+    Backpressure, DeferThrottleGuard, SessionWrites, ThrottleWait, is_admission_overdue,
     needs_throttle_admission, throttle_between_transactions,
 };
 pub use transport::{DrainOptions, Transport};

@@ -6,7 +6,7 @@ use std::time::Instant;
 use redoubt_page::{Lsn, PgId, RecordFlags, RecordHeader, encode_record};
 use redoubt_protocol::Pressure;
 
-use crate::follower::{RECORD_RANGE_BYTES, RecordRange};
+use crate::follower::{MAX_RECORD_RANGE_BYTES, RecordRange};
 use crate::throttle::Backpressure;
 use crate::volume::PendingRecord;
 
@@ -97,7 +97,7 @@ impl LogTail {
         self.retained_bytes += bytes;
         self.appended_bytes += bytes as u64;
         self.bytes_since_wakeup += bytes;
-        if self.bytes_since_wakeup >= RECORD_RANGE_BYTES {
+        if self.bytes_since_wakeup >= MAX_RECORD_RANGE_BYTES {
             self.bytes_since_wakeup = 0;
             self.followers.values().for_each(|wants| (wants.waker)());
         }

@@ -25,7 +25,7 @@ use crate::volume::Volume;
 /// The interval between ticks of the membership state machine.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a node may take to create a segment.
-const CREATE_TIMEOUT_MS: u64 = 10_000;
+const SEGMENT_CREATION_TIMEOUT_MS: u64 = 10_000;
 
 /// Nodes to which there is no connection.
 pub(crate) type UnreachableNodes = HashSet<NodeId>;
@@ -34,7 +34,7 @@ pub(crate) type UnreachableNodes = HashSet<NodeId>;
 #[derive(Debug)]
 pub(crate) struct MembershipDriver {
     /// The membership state machine. This lock is never held during I/O.
-    pub(crate) machine: Mutex<MembershipCore>,
+    pub(crate) state_machine: Mutex<MembershipCore>,
     /// The state used for requests to the metadata store. It is locked for the duration of those requests.
     store_state: Mutex<StoreState>,
     started_at: Instant,
@@ -45,7 +45,7 @@ struct StoreState {
     /// Whether a metadata store failure was logged and no request has succeeded since.
     has_logged_failure: bool,
     joined_nodes: BTreeMap<NodeId, Zone>,
-    replace_after: Option<Duration>,
+    replace_unreachable_after: Option<Duration>,
 }
 
 impl MembershipDriver {
@@ -56,19 +56,20 @@ impl MembershipDriver {
             segment_pages: record.segment_pages,
             request: RequestId::new(0),
         };
-        let machine = Mutex::new(MembershipCore::new(record.volume_epoch, new, CREATE_TIMEOUT_MS));
-        machine.lock().reserve_segment_ids(record.next_segment_id);
-        Self { machine, store_state: Mutex::default(), started_at: Instant::now() }
+        let state_machine =
+            Mutex::new(MembershipCore::new(record.volume_epoch, new, SEGMENT_CREATION_TIMEOUT_MS));
+        state_machine.lock().reserve_segment_ids(record.next_segment_id);
+        Self { state_machine, store_state: Mutex::default(), started_at: Instant::now() }
     }
 
     /// The status of the group's membership change, if one is in progress.
     pub(crate) fn change_status(&self, pg: PgId) -> Option<ChangeStatus> {
-        self.machine.lock().change_status(pg)
+        self.state_machine.lock().change_status(pg)
     }
 
     pub(crate) fn on_message(&self, message: &Message) {
         if MembershipCore::is_relevant(message) {
-            self.machine.lock().on_message(message);
+            self.state_machine.lock().on_message(message);
         }
     }
 
@@ -85,7 +86,7 @@ impl MembershipDriver {
             return false;
         }
         let active = read_volume_record(metadata).ok().map(|(record, _)| record.nodes.into_iter().collect());
-        let mut machine = self.machine.lock();
+        let mut machine = self.state_machine.lock();
         machine.set_node_pool(active.map(|active_nodes| NodePool { active_nodes, ..NodePool::default() }));
         machine.update_reachability(self.now_ms(), unreachable.iter().copied());
         machine.tick_recovery(opening);
@@ -108,9 +109,9 @@ impl MembershipDriver {
     fn run_store_requests(&self, metadata: &dyn MetadataStore) -> bool {
         let (mut turn, mut has_asked) = (self.store_state.lock(), false);
         loop {
-            let Some(request) = self.machine.lock().poll_request() else { return has_asked };
+            let Some(request) = self.state_machine.lock().poll_request() else { return has_asked };
             let answer = execute(request, metadata);
-            self.machine.lock().on_response(answer.clone().unwrap_or(LayoutResponse::Failed));
+            self.state_machine.lock().on_response(answer.clone().unwrap_or(LayoutResponse::Failed));
             match answer {
                 Ok(_) => (turn.has_logged_failure, has_asked) = (false, true),
                 Err(VolumeError::Metadata(MetadataError::Conflict)) => return false,
@@ -205,15 +206,15 @@ impl Volume {
     /// Sets the list of all nodes that have joined the cluster. The nodes that the volume does not use serve as spares,
     /// and a spare replaces any node that has been unreachable for `replace_after`. Takes effect at the next
     /// `reload_placement`.
-    pub fn set_spares(&self, joined: BTreeMap<NodeId, Zone>, replace_after: Option<Duration>) {
+    pub fn set_joined_nodes(&self, joined: BTreeMap<NodeId, Zone>, replace_after: Option<Duration>) {
         let mut turn = self.core.membership_changes.store_state.lock();
-        (turn.joined_nodes, turn.replace_after) = (joined, replace_after);
+        (turn.joined_nodes, turn.replace_unreachable_after) = (joined, replace_after);
     }
 }
 
 impl VolumeCore {
     fn tick_membership(&self) {
-        let mut machine = self.membership_changes.machine.lock();
+        let mut machine = self.membership_changes.state_machine.lock();
         let mut writing = self.write_state.lock();
         machine
             .update_reachability(self.membership_changes.now_ms(), writing.unreachable_nodes.iter().copied());
@@ -230,7 +231,7 @@ impl VolumeCore {
                 let has_left = |of: &Address| membership.member(of.segment).is_none();
                 writing
                     .failed_segments
-                    .extract_if(Address::group_range(*pg), |of, _| has_left(of))
+                    .extract_if(Address::all_in_group(*pg), |of, _| has_left(of))
                     .for_each(drop);
             }
         }
@@ -245,7 +246,7 @@ impl VolumeCore {
         let turn = self.membership_changes.store_state.lock();
         let (record, _) = read_volume_record(&*self.metadata)?;
         if record.volume_epoch > self.write_state.lock().writer.volume_epoch() {
-            return Err(VolumeError::Fenced { by: record.volume_epoch });
+            return Err(VolumeError::Fenced { newer_epoch: record.volume_epoch });
         }
         let active_nodes: BTreeMap<NodeId, Zone> = record.nodes.into_iter().collect();
         let mut leaving = self.nodes_in_quorums();
@@ -253,8 +254,8 @@ impl VolumeCore {
         Placement::store_leaving_nodes(&*self.metadata, &leaving)?;
         let mut spares = turn.joined_nodes.clone();
         spares.retain(|node, _| !active_nodes.contains_key(node) && !leaving.contains(node));
-        let replace_after_ms = turn.replace_after.map(|after| after.as_millis() as u64);
-        self.membership_changes.machine.lock().set_node_pool(Some(NodePool {
+        let replace_after_ms = turn.replace_unreachable_after.map(|after| after.as_millis() as u64);
+        self.membership_changes.state_machine.lock().set_node_pool(Some(NodePool {
             active_nodes,
             spares,
             replace_after_ms,

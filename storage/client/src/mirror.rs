@@ -16,8 +16,8 @@ use crate::metadata::{MetadataStore, ValueWithRevision};
 pub const MIRRORED_KEYS: &[&str] =
     &["registry", "credentials", "configuration", "origin", "archive", "archive-location", "reservation"];
 
-const TRAILER_PREFIX: &str = "\n#version ";
-const TRAILER_BYTES: usize = TRAILER_PREFIX.len() + 16 + 1 + 16;
+const VERSION_TRAILER_PREFIX: &str = "\n#version ";
+const TRAILER_BYTES: usize = VERSION_TRAILER_PREFIX.len() + 16 + 1 + 16;
 
 /// The version of a mirrored metadata value: its change count and the time of its last change. Of two values with the
 /// same count, the one changed later counts as older, because it was derived from a stale value.
@@ -134,7 +134,8 @@ impl MetadataStore for MirroredMetadata {
         }
         let changes = before.map_or(0, |before| parse_version(&before).0).saturating_add(1);
         let time_us = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
-        let value = [value, format!("{TRAILER_PREFIX}{changes:016x} {time_us:016x}").as_bytes()].concat();
+        let value =
+            [value, format!("{VERSION_TRAILER_PREFIX}{changes:016x} {time_us:016x}").as_bytes()].concat();
         let revision = self.store.compare_and_set(key, expected, &value)?;
         self.update_local_copy(key, &ValueWithRevision { revision, value });
         Ok(revision)
@@ -153,7 +154,7 @@ fn parse_version(stored: &ValueWithRevision) -> Version {
 fn split_trailer(stored: &[u8]) -> Option<(&[u8], Version)> {
     let (value, trailer) = stored.split_last_chunk::<TRAILER_BYTES>()?;
     let (changes, time_us) =
-        std::str::from_utf8(trailer).ok()?.strip_prefix(TRAILER_PREFIX)?.split_once(' ')?;
+        std::str::from_utf8(trailer).ok()?.strip_prefix(VERSION_TRAILER_PREFIX)?.split_once(' ')?;
     let number = |digits| u64::from_str_radix(digits, 16).ok();
     Some((value, (number(changes)?, Reverse(number(time_us)?))))
 }

@@ -101,7 +101,8 @@ impl RangeReads {
         let mut begin = |range: &[PageId]| {
             let mut asking = source.begin_read(range[0], read_point, stripe_pages)?;
             let wanted = range.iter().map(|page| 1 << (page.get() - range[0].get())).sum();
-            asking.range = Some((wanted, filtering.map(|filtering| Arc::clone(&filtering.filter))));
+            asking.range_mask_and_filter =
+                Some((wanted, filtering.map(|filtering| Arc::clone(&filtering.filter))));
             requests.extend(source.next_request(&mut asking));
             Ok(asking)
         };

@@ -15,12 +15,12 @@ pub(crate) struct LeaseConfirmation {
     opened_at: Instant,
     lease: Mutex<ReadLease>,
     /// The ID of the latest request that a quorum has responded to, or 0 if there is none.
-    confirmed_request: AtomicU64,
+    confirmed_request_id: AtomicU64,
 }
 
 impl LeaseConfirmation {
     pub(crate) fn new() -> Self {
-        Self { opened_at: Instant::now(), lease: Mutex::default(), confirmed_request: AtomicU64::new(0) }
+        Self { opened_at: Instant::now(), lease: Mutex::default(), confirmed_request_id: AtomicU64::new(0) }
     }
 
     pub(crate) fn next_request_id(&self) -> RequestId {
@@ -42,13 +42,13 @@ impl LeaseConfirmation {
             writer.volume_epoch(),
             membership,
         );
-        self.confirmed_request
+        self.confirmed_request_id
             .store(lease.confirmed_ms().map_or(0, |ms| CONFIRM_REQUEST_BIT | ms), Ordering::Release);
     }
 
     pub(crate) fn time_since_confirmation(&self) -> Duration {
         Duration::from_millis(
-            self.next_request_id().get().saturating_sub(self.confirmed_request.load(Ordering::Acquire)),
+            self.next_request_id().get().saturating_sub(self.confirmed_request_id.load(Ordering::Acquire)),
         )
     }
 }

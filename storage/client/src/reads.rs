@@ -27,7 +27,7 @@ const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const STRIPE_PAGES: u64 = 4096;
 /// The minimum number of stripes (runs of pages that are read from the same copy) per segment. Stripes are shortened
 /// for small segments.
-const MIN_STRIPES: u64 = 64;
+const MIN_STRIPES_PER_SEGMENT: u64 = 64;
 /// How long a read waits without any response before it is resent to all segments. The interval grows after that.
 /// Resending is needed because a request is lost if its connection breaks.
 const RESEND_DELAY: Duration = Duration::from_secs(1);
@@ -178,7 +178,7 @@ pub(crate) fn verified_page(id: PageId, image: &[u8]) -> Option<Page> {
 pub(crate) struct ActiveRead {
     page: PageId,
     /// For a range read, the mask of requested pages starting at `page`, and the row filter. `None` for a single page.
-    pub(crate) range: Option<(u64, Option<Arc<RowFilter>>)>,
+    pub(crate) range_mask_and_filter: Option<(u64, Option<Arc<RowFilter>>)>,
     /// How long to wait for the segment to which the last request was sent.
     pub(crate) timeout: Duration,
     read_point: Lsn,
@@ -214,7 +214,7 @@ pub(crate) trait PageSource {
         read_point: Lsn,
         stripe_pages: u64,
     ) -> Result<ActiveRead, VolumeError> {
-        let stripe = page.get() / (self.segment_pages() / MIN_STRIPES).clamp(1, stripe_pages);
+        let stripe = page.get() / (self.segment_pages() / MIN_STRIPES_PER_SEGMENT).clamp(1, stripe_pages);
         let (mut plan, requests) = (self.plan_read(page, read_point, stripe)?, Vec::with_capacity(2));
         if self.transport().is_network() {
             let (equals, now_us) =
@@ -223,7 +223,7 @@ pub(crate) trait PageSource {
         }
         Ok(ActiveRead {
             page,
-            range: None,
+            range_mask_and_filter: None,
             read_point,
             timeout: MIN_HEDGE_DELAY,
             plan,
@@ -274,7 +274,7 @@ pub(crate) trait PageSource {
         );
         self.read_tracker().pending_reads.lock().insert(request, Arc::clone(&asking.pending));
         asking.requests.push(request);
-        let pages = asking.range.as_ref().map_or(1, |(wanted, _)| wanted.count_ones().into());
+        let pages = asking.range_mask_and_filter.as_ref().map_or(1, |(wanted, _)| wanted.count_ones().into());
         let patience_us = self.read_tracker().balancer.lock().on_request(
             request,
             *node,
@@ -290,7 +290,7 @@ pub(crate) trait PageSource {
             read_point: asking.read_point,
             pg_tail: asking.plan.pg_tail,
         };
-        Some(match asking.range.clone() {
+        Some(match asking.range_mask_and_filter.clone() {
             Some((page_mask, filter)) => (
                 *node,
                 Message::ReadRange(ReadRange {
@@ -441,7 +441,7 @@ pub(crate) fn rank_and_rotate<T, R: Ord>(segments: &mut [T], stripe: u64, rank: 
 fn error_from_rejections(refusals: &[RejectReason], page: PageId, read_point: Lsn) -> VolumeError {
     for refusal in refusals {
         match refusal {
-            RejectReason::Fenced { current } => return VolumeError::Fenced { by: *current },
+            RejectReason::Fenced { current } => return VolumeError::Fenced { newer_epoch: *current },
             RejectReason::BelowReadFloor { read_floor } => {
                 return VolumeError::ReadPointTooOld { page, read_point, read_floor: *read_floor };
             }

@@ -27,7 +27,7 @@ use crate::volume::Volume;
 use recovery::Recovery;
 
 /// The maximum number of times that recovery restarts after it was given stale metadata.
-const MAX_RETRIES: usize = 4;
+const MAX_RECOVERY_RESTARTS: usize = 4;
 
 /// The parameters with which a volume is created. They never change.
 #[derive(Clone, Debug)]
@@ -290,7 +290,7 @@ impl Volume {
         transport: Arc<dyn Transport>,
         receiver: &MessageReceiver,
     ) -> Result<Self, OpenError> {
-        let (options, mut retries): (OpenOptions, _) = (options.into(), 0..MAX_RETRIES);
+        let (options, mut retries): (OpenOptions, _) = (options.into(), 0..MAX_RECOVERY_RESTARTS);
         let (record, changes, recovery) = loop {
             let record = acquire_next_epoch(&*metadata)?;
             let changes = MembershipDriver::new(&record);
@@ -308,7 +308,7 @@ impl Volume {
         let WriterOptions { max_unacked_bytes, max_straggler_bytes } = options.writer;
         let geometry = VolumeGeometry::new(record.segment_pages)
             .ok_or_else(|| MetadataError::Damaged("the volume's segments have no pages".into()))?;
-        let start = recovery.machine.writer_start(geometry, max_unacked_bytes, max_straggler_bytes);
+        let start = recovery.state_machine.writer_start(geometry, max_unacked_bytes, max_straggler_bytes);
         let writer = WriterCore::open(start.expect("the volume is readable"));
         let core = Arc::new(VolumeCore::new(writer, &record, transport, metadata, changes));
         core.is_recovering.store(!recovery.is_done(), Ordering::SeqCst);
@@ -331,7 +331,7 @@ impl Volume {
 
 /// The number of LSNs that a clone or restored volume skips after those of its source volume, so that any LSN shows
 /// whether it belongs to the source or to the new volume.
-const BRANCH_GAP_LSNS: u64 = 1 << 40;
+const CLONE_SKIPPED_LSNS: u64 = 1 << 40;
 
 /// Creates the segments of group 0 and records the group in the metadata store.
 fn create_first_group(
@@ -343,7 +343,7 @@ fn create_first_group(
     let (record, _) = read_volume_record(metadata).map_err(into_open_error)?;
     let skipped = (base_lsn > Lsn::ZERO).then_some(TruncatedRange {
         start_lsn: Lsn::ZERO,
-        end_lsn: Lsn::new(base_lsn.get().saturating_add(BRANCH_GAP_LSNS)),
+        end_lsn: Lsn::new(base_lsn.get().saturating_add(CLONE_SKIPPED_LSNS)),
         epoch: VolumeEpoch::ZERO,
     });
     let history = TruncationHistory::from_ranges(VolumeEpoch::ZERO, Vec::from_iter(skipped));
@@ -387,7 +387,7 @@ fn acquire_next_epoch(metadata: &dyn MetadataStore) -> Result<VolumeRecord, Open
 fn into_open_error(error: VolumeError) -> OpenError {
     match error {
         VolumeError::Metadata(error) => error.into(),
-        VolumeError::Fenced { by } => OpenError::Superseded { by },
+        VolumeError::Fenced { newer_epoch } => OpenError::Superseded { newer_epoch },
         VolumeError::Unavailable(reason) => OpenError::Unavailable(reason),
         error => OpenError::Unavailable(error.to_string()),
     }

@@ -60,9 +60,9 @@ pub enum Backpressure {
 /// A guard that exempts this thread from waiting for the write throttle. Use it while holding a mutex that other
 /// sessions need. The thread waits later instead, after the guard is dropped.
 #[derive(Debug)]
-pub struct DeferredThrottle(PhantomData<*const ()>);
+pub struct DeferThrottleGuard(PhantomData<*const ()>);
 
-impl DeferredThrottle {
+impl DeferThrottleGuard {
     /// Defers throttling until the guard is dropped. Guards can be nested.
     #[must_use]
     pub fn begin() -> Self {
@@ -71,7 +71,7 @@ impl DeferredThrottle {
     }
 }
 
-impl Drop for DeferredThrottle {
+impl Drop for DeferThrottleGuard {
     fn drop(&mut self) {
         DEFERRAL_DEPTH.set(DEFERRAL_DEPTH.get() - 1);
     }
@@ -107,7 +107,7 @@ pub(crate) fn count_appended_bytes(bytes: u64) {
 
 /// The throttle state machine, its clock, and the log usage that the nodes have reported.
 pub(crate) struct ThrottleDriver {
-    pub(crate) machine: Throttle,
+    pub(crate) state_machine: Throttle,
     started_at: Instant,
     /// The sessions that are waiting for admission, by ticket number. Only the next one in the queue is woken.
     waiting_sessions: BTreeMap<u64, Arc<Condvar>>,
@@ -124,7 +124,7 @@ struct LogUsageReport {
 impl ThrottleDriver {
     pub(crate) fn new(max_unacked_bytes: u64) -> Self {
         Self {
-            machine: Throttle::new(max_unacked_bytes),
+            state_machine: Throttle::new(max_unacked_bytes),
             started_at: Instant::now(),
             waiting_sessions: BTreeMap::new(),
             log_usage_reports: BTreeMap::new(),
@@ -141,7 +141,7 @@ impl ThrottleDriver {
     /// The condition variable of the next session in the throttle's queue. Notify it, after the lock is released, when
     /// VDL, the rate limit or the queue has changed.
     pub(crate) fn next_waiting_session(&self) -> Option<Arc<Condvar>> {
-        self.waiting_sessions.get(&self.machine.next_ticket_number()?).cloned()
+        self.waiting_sessions.get(&self.state_machine.next_ticket_number()?).cloned()
     }
 
     /// How full the fullest node's log is, in thousandths. If `has_spare_node` is true, the write quorum can do without
@@ -189,7 +189,7 @@ impl VolumeCore {
         let now = Instant::now();
         let (now_us, pressure) = (writing.throttle.clock_us(now), self.strongest_pressure(&mut writing, now));
         let (backlog, portion) = (writing.writer.backlog(), RECENT_WRITES.get().unadmitted_writes(now_us));
-        let ticket = writing.throttle.machine.request_admission(
+        let ticket = writing.throttle.state_machine.request_admission(
             now_us,
             backlog,
             self.awaited_lsn(),
@@ -217,24 +217,25 @@ impl VolumeCore {
                 || writing.disk_full.full_since.is_some()
                 || FreeingSpaceGuard::is_active() && !writing.disk_full.allows_all_appends()
             {
-                writing.throttle.machine.cancel_ticket(ticket);
+                writing.throttle.state_machine.cancel_ticket(ticket);
             } else {
                 let (pressure, bytes) =
                     (self.strongest_pressure(&mut writing, now), writing.writer.unacked_bytes());
-                if let Admission::Wait { cause, until_us } =
-                    writing.throttle.machine.poll(now_us, bytes, &ticket, pressure)
+                if let Admission::Wait { cause, poll_again_at_us } =
+                    writing.throttle.state_machine.poll(now_us, bytes, &ticket, pressure)
                 {
                     if now >= deadline {
                         return Some(ticket);
                     }
-                    let until = until_us.map(|until_us| now + Duration::from_micros(until_us - now_us));
+                    let until =
+                        poll_again_at_us.map(|until_us| now + Duration::from_micros(until_us - now_us));
                     let sleeper =
                         Arc::clone(writing.throttle.waiting_sessions.entry(ticket.number()).or_default());
                     sleeper.wait_until(&mut writing, until.map_or(deadline, |until| until.min(deadline)));
                     writing.throttle.waiting_sessions.remove(&ticket.number());
                     now = Instant::now();
                     let later_us = writing.throttle.clock_us(now);
-                    writing.throttle.machine.record_wait(later_us, cause, later_us - now_us);
+                    writing.throttle.state_machine.record_wait(later_us, cause, later_us - now_us);
                     continue;
                 }
             }
@@ -246,7 +247,7 @@ impl VolumeCore {
 
     fn cancel_ticket(&self, ticket: Ticket) {
         let mut writing = self.write_state.lock();
-        writing.throttle.machine.cancel_ticket(ticket);
+        writing.throttle.state_machine.cancel_ticket(ticket);
         unlock_and_notify(writing);
     }
 }
@@ -291,6 +292,6 @@ impl Volume {
     /// long sessions have waited.
     pub fn throttle_status(&self) -> ThrottleStatus {
         let throttling = &self.core.write_state.lock().throttle;
-        throttling.machine.status(throttling.clock_us(Instant::now()))
+        throttling.state_machine.status(throttling.clock_us(Instant::now()))
     }
 }

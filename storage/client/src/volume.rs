@@ -250,8 +250,8 @@ impl Volume {
         self.core.budget_pool.refill(&mut writing);
         writing.disk_full.record_space_freeing_wait(appended.cpl);
         if !writing.log_tail.followers.is_empty() {
-            let last = writing.previous_lsn(appended.first);
-            writing.log_tail.push(last, appended.first, records, segment_pages);
+            let last = writing.previous_lsn(appended.first_lsn);
+            writing.log_tail.push(last, appended.first_lsn, records, segment_pages);
         }
         drop(writing);
         if must_leave {
@@ -262,7 +262,7 @@ impl Volume {
 
     /// Registers a log follower. Up to `limit_bytes` of the records appended from now on are retained in memory until
     /// the follower releases them. Appends never wait for a follower unless it sets backpressure. `waker` is called
-    /// under the volume's lock after every [`crate::RECORD_RANGE_BYTES`].
+    /// under the volume's lock after every [`crate::MAX_RECORD_RANGE_BYTES`].
     pub fn follow_log(&self, limit_bytes: usize, waker: impl Fn() + Send + 'static) -> LogFollower {
         LogFollower::new(Arc::clone(&self.core), limit_bytes, Box::new(waker))
     }

@@ -23,11 +23,11 @@ pub(crate) struct Waiters {
     vdl: AtomicU64,
     /// The error after which nothing more becomes durable. It is set before the queue is emptied.
     terminal_error: OnceLock<VolumeError>,
-    queue: Mutex<Queue>,
+    queue: Mutex<WakerQueue>,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct WakerQueue {
     /// The wakers, ordered by LSN and then by arrival.
     wakers: VecDeque<((Lsn, u64), Waker)>,
     arrival_count: u64,
@@ -35,7 +35,7 @@ struct Queue {
     is_stalled: bool,
 }
 
-impl Queue {
+impl WakerQueue {
     fn find(&self, key: (Lsn, u64)) -> Result<usize, usize> {
         self.wakers.binary_search_by_key(&key, |(key, _)| *key)
     }

@@ -135,7 +135,7 @@ impl SimulatedFile {
     }
 
     /// Simulates a crash at time `now`, randomly choosing which unflushed data survives.
-    pub(super) fn kill(&mut self, random: &mut SplitMix64, now: u64) {
+    pub(super) fn simulate_crash(&mut self, random: &mut SplitMix64, now: u64) {
         // Choose one loss mode for the whole file. With an independent choice per sector, whole batches would almost
         // never be lost or kept together, and those are the cases that a log must distinguish.
         let fate =

@@ -158,7 +158,7 @@ impl CrashSimStorage {
         let file_id = match disk.names.get(name) {
             Some(DirectoryEntry::File(id)) => *id,
             Some(DirectoryEntry::Control(_)) => return Err(wrong_kind_error(name)),
-            None => disk.create(name, new_len_bytes)?,
+            None => disk.create_file(name, new_len_bytes)?,
         };
         Ok(FileHandle { storage: self.clone(), file_id, boot_number: disk.boot_number })
     }
@@ -450,7 +450,7 @@ impl Disk {
         Ok(())
     }
 
-    fn create(&mut self, name: &str, len_bytes: u64) -> io::Result<u64> {
+    fn create_file(&mut self, name: &str, len_bytes: u64) -> io::Result<u64> {
         self.check_capacity(len_bytes)?;
         self.next_file_id += 1;
         self.files.insert(self.next_file_id, SimulatedFile::new(name, len_bytes));
@@ -487,7 +487,7 @@ impl Disk {
             .collect();
         self.files.retain(|id, _| named.contains(id));
         let now = self.logical_time;
-        self.files.values_mut().for_each(|image| image.kill(&mut random, now));
+        self.files.values_mut().for_each(|image| image.simulate_crash(&mut random, now));
         self.faults.clear();
         self.are_flushes_paused = false;
     }

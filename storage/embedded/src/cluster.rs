@@ -26,13 +26,13 @@ pub enum ClusterError {
     Storage(#[from] io::Error),
     /// The storage nodes could not be started.
     #[error("storage nodes: {0}")]
-    Nodes(#[from] ShardError),
+    NodeStartup(#[from] ShardError),
     /// The volume could not be created or opened.
     #[error(transparent)]
     Volume(#[from] OpenError),
     /// The options are invalid or inconsistent.
     #[error("{0}")]
-    Options(&'static str),
+    InvalidOptions(&'static str),
 }
 
 /// A cluster in one process.
@@ -48,7 +48,7 @@ pub struct ClusterHandle {
 
 impl EmbeddedCluster {
     /// The nodes of an embedded cluster, and their zones.
-    pub fn nodes(copies: CopyCount) -> impl Iterator<Item = (NodeId, Zone)> {
+    pub fn nodes_with_zones(copies: CopyCount) -> impl Iterator<Item = (NodeId, Zone)> {
         (0..copies.count())
             .map(move |node| (NodeId::new(node as u16), Zone::new((node % copies.zone_count()) as u8)))
     }
@@ -100,7 +100,7 @@ impl EmbeddedCluster {
             segment_pages: options.segment_pages,
             lsn_allocation_limit: options.lsn_allocation_limit,
             base_lsn: options.base_lsn,
-            nodes: Self::nodes(options.copies).collect(),
+            nodes: Self::nodes_with_zones(options.copies).collect(),
             copies: options.copies,
         };
         let receiver = MessageReceiver::new();
@@ -125,12 +125,17 @@ impl EmbeddedCluster {
         let receiver = MessageReceiver::new();
         let identity = block_on(ShardIdentity::read(&storage))?.ok_or(ShardError::NotFound)?;
         let copies = CopyCount::new(identity.nodes.len())
-            .ok_or(ClusterError::Options("the number of nodes is not 1, 3 or 6"))?;
+            .ok_or(ClusterError::InvalidOptions("the number of nodes is not 1, 3 or 6"))?;
         let options = EmbeddedOptions { copies, ..options };
         let handle = ClusterHandle::start(&storage, options, &receiver)?;
         let metadata = open_metadata_store(storage);
         let transport = connect(&handle.shards, &receiver);
-        Volume::verify_layout(&Vec::from_iter(Self::nodes(copies)), &*metadata, &*transport, &receiver)?;
+        Volume::verify_layout(
+            &Vec::from_iter(Self::nodes_with_zones(copies)),
+            &*metadata,
+            &*transport,
+            &receiver,
+        )?;
         let volume = Volume::open(options.writer_options, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
@@ -146,11 +151,11 @@ impl ClusterHandle {
     where
         S: Storage + Clone + Send + 'static,
     {
-        let nodes = EmbeddedCluster::nodes(options.copies).map(|(node, _)| node).collect();
+        let nodes = EmbeddedCluster::nodes_with_zones(options.copies).map(|(node, _)| node).collect();
         let plan = ShardsConfig {
             nodes,
             executor_count: options.shard_count,
-            is_pinned: false,
+            pins_threads_to_cores: false,
             options: options.shard_options,
         };
         let outbound = |_| {

@@ -72,7 +72,7 @@ impl EmbeddedOptions {
             ),
         ];
         match checks.into_iter().find(|(is_good, _)| !is_good) {
-            Some((_, problem)) => Err(ClusterError::Options(problem)),
+            Some((_, problem)) => Err(ClusterError::InvalidOptions(problem)),
             None => Ok(()),
         }
     }

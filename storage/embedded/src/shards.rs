@@ -37,7 +37,7 @@ pub struct ShardsConfig {
     /// The number of executor threads, from one to [`MAX_SHARDS`].
     pub executor_count: usize,
     /// Whether each executor thread is pinned to a core.
-    pub is_pinned: bool,
+    pub pins_threads_to_cores: bool,
     /// Options for each shard's log and caches.
     pub options: ShardOptions,
 }
@@ -110,7 +110,7 @@ impl Shards {
             shards.handles.push(handle.clone());
             executors[number % plan.executor_count].push(UnopenedShard {
                 storage,
-                connect: connect(handle.clone())?,
+                connect_outbound: connect(handle.clone())?,
                 handle,
             });
         }
@@ -119,7 +119,7 @@ impl Shards {
             let (storage, plan, on_end) = (storage.clone(), plan.clone(), on_end.clone());
             let (started, wait_started) = mpsc::channel();
             shards.threads.push(thread::Builder::new().name("redoubt-shard".into()).spawn(move || {
-                let pinned = if plan.is_pinned { pin_to_core(number) } else { Ok(()) };
+                let pinned = if plan.pins_threads_to_cores { pin_to_core(number) } else { Ok(()) };
                 let first = own[0].handle.clone();
                 let life = async move {
                     let (shards, work) = (pin!(run(own, plan, started)), pin!(first.serve_page_work()));
@@ -204,7 +204,7 @@ impl Drop for Shards {
 struct UnopenedShard<S, C> {
     storage: S,
     handle: ShardHandle,
-    connect: C,
+    connect_outbound: C,
 }
 
 /// The main function of an executor thread. It sends on `started` either the error from opening its shards, or the path
@@ -214,17 +214,21 @@ async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
     plan: ShardsConfig,
     started: mpsc::Sender<Result<PathBuf, ShardError>>,
 ) -> Result<(), ShardError> {
-    let open =
-        async |UnopenedShard { storage, handle, connect }: UnopenedShard<S, C>| match ShardIdentity::read(
-            &storage,
-        )
-        .await?
-        {
-            Some(_) => Shard::open(Rc::new(storage), plan.options, handle, connect()?).await,
+    let open = async |UnopenedShard { storage, handle, connect_outbound }: UnopenedShard<S, C>| {
+        match ShardIdentity::read(&storage).await? {
+            Some(_) => Shard::open(Rc::new(storage), plan.options, handle, connect_outbound()?).await,
             None => {
-                Shard::create(Rc::new(storage), new_identity(&plan)?, plan.options, handle, connect()?).await
+                Shard::create(
+                    Rc::new(storage),
+                    new_shard_identity(&plan)?,
+                    plan.options,
+                    handle,
+                    connect_outbound()?,
+                )
+                .await
             }
-        };
+        }
+    };
     match try_join_all(shards.into_iter().map(open)).await {
         Ok(shards) => {
             let _ = started.send(Ok(thread_schedstat_path()));
@@ -264,7 +268,7 @@ fn pin_to_core(number: usize) -> io::Result<()> {
     Ok(sched_setaffinity(None, &own)?)
 }
 
-fn new_identity(plan: &ShardsConfig) -> io::Result<ShardIdentity> {
+fn new_shard_identity(plan: &ShardsConfig) -> io::Result<ShardIdentity> {
     let number = || random_bytes().map(u64::from_le_bytes);
     Ok(ShardIdentity {
         log_id: number()?,
@@ -294,7 +298,12 @@ mod tests {
     #[test]
     fn pinned_shards_have_a_core_each() {
         let options = ShardOptions { chunk_bytes: 1 << 20, ..ShardOptions::default() };
-        let plan = ShardsConfig { nodes: vec![NodeId::new(1)], executor_count: 2, is_pinned: true, options };
+        let plan = ShardsConfig {
+            nodes: vec![NodeId::new(1)],
+            executor_count: 2,
+            pins_threads_to_cores: true,
+            options,
+        };
         let (tell, told) = mpsc::channel();
         let connect = |_| {
             let tell = tell.clone();

@@ -57,7 +57,7 @@ impl BatchSource for VolumeBatchSource {
         self.receiver.read_floor()
     }
 
-    fn request_positions(&self, lsn: Lsn) {
+    fn request_vdl_and_floor(&self, lsn: Lsn) {
         self.receiver.request_announcement(lsn);
     }
 }

@@ -32,7 +32,7 @@ const MAX_POOLED_BYTES: usize = 512 << 10;
 /// pooled.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 const HUGE_BUFFER_BYTES: usize = 2 * HUGE_PAGE_BYTES;
-const HUGE_BACKING_BYTES: usize = HUGE_BUFFER_BYTES + HUGE_PAGE_BYTES;
+const HUGE_BUFFER_ALLOC_BYTES: usize = HUGE_BUFFER_BYTES + HUGE_PAGE_BYTES;
 
 /// A pool of reusable I/O buffers, so that a commit's flush does not allocate or zero memory. Clones share the pool.
 #[derive(Clone, Default)]
@@ -61,7 +61,7 @@ impl IoBufPool {
 
     fn recycle(&self, backing: Vec<u8>) {
         let mut spare = self.lock_free_list();
-        let is_huge = |backing: &Vec<u8>| backing.len() == HUGE_BACKING_BYTES;
+        let is_huge = |backing: &Vec<u8>| backing.len() == HUGE_BUFFER_ALLOC_BYTES;
         if spare.len() < MAX_POOLED_BUFFERS && backing.len() <= MAX_POOLED_BYTES
             || is_huge(&backing) && !spare.iter().any(is_huge)
         {
@@ -79,7 +79,7 @@ impl IoBufPool {
 /// if the advice is ignored.
 #[expect(unsafe_code, reason = "advice on memory has no safe interface")]
 fn allocate_huge_backing() -> Vec<u8> {
-    let mut backing = vec![0_u8; HUGE_BACKING_BYTES];
+    let mut backing = vec![0_u8; HUGE_BUFFER_ALLOC_BYTES];
     let start = backing.as_ptr().align_offset(HUGE_PAGE_BYTES);
     let aligned = &mut backing[start..start + HUGE_BUFFER_BYTES];
     // Pages that the allocator has used before must be dropped, or they would not become huge pages.

@@ -54,11 +54,11 @@ struct BulkReaderInner {
     /// Why io_uring is unavailable, if the initial probe failed.
     unavailable_reason: Option<String>,
     /// The channel to the reader thread, set on the first request, or the reason why the thread could not be started.
-    uring_sender: OnceLock<Result<UnboundedSender<Request>, String>>,
+    uring_sender: OnceLock<Result<UnboundedSender<BulkReadRequest>, String>>,
     threads: Arc<IoThreadPool>,
 }
 
-struct Request {
+struct BulkReadRequest {
     file: File,
     ranges: Vec<FileRange>,
     reply: oneshot::Sender<io::Result<Vec<Vec<u8>>>>,
@@ -84,7 +84,7 @@ impl BulkReader {
         let (reply, answered) = oneshot::channel();
         let ended = |_| io::Error::other("the thread that reads for peers has ended");
         // If the send fails, the reply channel is dropped with the request, which reports the same error.
-        let _ = ring.send(Request { file, ranges, reply });
+        let _ = ring.send(BulkReadRequest { file, ranges, reply });
         answered.await.map_err(ended)?
     }
 }
@@ -108,7 +108,7 @@ impl fmt::Debug for BulkReader {
 impl BulkReaderInner {
     /// Returns the channel to the io_uring thread, starting the thread on first use. Returns `None` if io_uring is
     /// unavailable.
-    fn uring_sender(&self) -> Option<&UnboundedSender<Request>> {
+    fn uring_sender(&self) -> Option<&UnboundedSender<BulkReadRequest>> {
         if self.unavailable_reason.is_some() {
             return None;
         }
@@ -122,7 +122,7 @@ impl BulkReaderInner {
 }
 
 /// Starts the reader thread. It exits when the last storage and file that use it are dropped.
-fn start_reader_thread() -> io::Result<UnboundedSender<Request>> {
+fn start_reader_thread() -> io::Result<UnboundedSender<BulkReadRequest>> {
     let (ask, requests) = unbounded_channel();
     let (started, wait_started) = mpsc::channel();
     thread::Builder::new().name("redoubt-ship".into()).spawn(move || serve(requests, &started))?;
@@ -130,7 +130,7 @@ fn start_reader_thread() -> io::Result<UnboundedSender<Request>> {
     Ok(ask)
 }
 
-fn serve(mut requests: UnboundedReceiver<Request>, started: &mpsc::Sender<io::Result<()>>) {
+fn serve(mut requests: UnboundedReceiver<BulkReadRequest>, started: &mpsc::Sender<io::Result<()>>) {
     let runtime = match tokio_uring::Runtime::new(tokio_uring::builder().entries(MAX_READS_IN_FLIGHT as u32))
     {
         Ok(runtime) => runtime,

@@ -155,7 +155,8 @@ impl Wake for LoopWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.state.swap(STATE_WOKEN, Ordering::AcqRel) == STATE_ASLEEP && !inline_poll::borrow_thread(self)
+        if self.state.swap(STATE_WOKEN, Ordering::AcqRel) == STATE_ASLEEP
+            && !inline_poll::try_borrow_thread(self)
         {
             self.signal_eventfd();
         }

@@ -51,7 +51,7 @@ pub fn lend_thread(wake: impl FnOnce()) {
 
 /// Reserves this thread to poll an event loop's future, if the thread is inside `lend_thread`. Returns whether it was
 /// reserved.
-pub(crate) fn borrow_thread(loop_waker: &Arc<LoopWaker>) -> bool {
+pub(crate) fn try_borrow_thread(loop_waker: &Arc<LoopWaker>) -> bool {
     LENDING_PHASE.get() == LendingPhase::Offered
         && BORROWING_LOOP.with_borrow_mut(|borrower| {
             Arc::ptr_eq(borrower.get_or_insert_with(|| Arc::clone(loop_waker)), loop_waker)

@@ -229,7 +229,7 @@ impl Queues {
 
 impl Queues {
     /// Submits what is queued and waits for a completion.
-    fn enter(&mut self, timeout: Option<Duration>) -> io::Result<()> {
+    fn submit_and_wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         let entered = match timeout {
             Some(Duration::ZERO) => {
                 let queue = self.uring.submission();
@@ -284,7 +284,7 @@ impl Drop for Queues {
     fn drop(&mut self) {
         // Waiting also prevents a late write from landing after the file has been reopened and read.
         while self.requests.iter().any(|(_, request)| matches!(request, Request::Running { .. })) {
-            if self.enter(None).is_err() {
+            if self.submit_and_wait(None).is_err() {
                 return std::mem::forget(std::mem::take(&mut self.requests));
             }
             self.reap_completions();
@@ -314,7 +314,7 @@ impl EventWaiter for Ring {
                 key as u64,
             )?;
         }
-        queues.enter(timeout)
+        queues.submit_and_wait(timeout)
     }
 
     fn wake_completed_tasks(&mut self) {

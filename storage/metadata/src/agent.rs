@@ -16,10 +16,10 @@ type CertificateFileContents = [Option<Vec<u8>>; 3];
 pub(crate) struct ReloadingAgent {
     credentials: EtcdCredentials,
     uses_tls: bool,
-    state: Mutex<State>,
+    state: Mutex<AgentState>,
 }
 
-struct State {
+struct AgentState {
     agent: Agent,
     /// The contents of the certificate files from which the HTTP agent was built.
     file_contents: CertificateFileContents,
@@ -28,7 +28,7 @@ struct State {
 
 impl ReloadingAgent {
     pub(crate) fn new(access: &EtcdCredentials, uses_tls: bool) -> Result<Self, SetupError> {
-        let state = State {
+        let state = AgentState {
             file_contents: read_certificate_files(access),
             agent: build_agent(access, uses_tls)?,
             checked_at: Instant::now(),

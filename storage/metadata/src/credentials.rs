@@ -26,7 +26,7 @@ pub enum SetupError {
     Url(String),
     /// The options are inconsistent.
     #[error("{0}")]
-    Options(&'static str),
+    InvalidOptions(&'static str),
     /// A certificate or key cannot be read.
     #[error("could not use \"{}\": {reason}", path.display())]
     File {
@@ -51,7 +51,7 @@ impl EtcdCredentials {
     }
 
     pub(crate) fn check_user(&self) -> Result<(), SetupError> {
-        let malformed = SetupError::Options("REDOUBT_ETCD_USER is not of the form NAME:PASSWORD");
+        let malformed = SetupError::InvalidOptions("REDOUBT_ETCD_USER is not of the form NAME:PASSWORD");
         if self.user.as_deref().is_none_or(|user| user.contains(':')) { Ok(()) } else { Err(malformed) }
     }
 
@@ -60,9 +60,13 @@ impl EtcdCredentials {
         let config = TlsConfig::builder().unversioned_rustls_crypto_provider(Arc::clone(&provider));
         let authorities = match (is_secure, &self.cacert) {
             (true, Some(path)) => read_certificates(path)?,
-            (true, None) => return Err(SetupError::Options("an etcds:// URL needs REDOUBT_ETCD_CACERT")),
+            (true, None) => {
+                return Err(SetupError::InvalidOptions("an etcds:// URL needs REDOUBT_ETCD_CACERT"));
+            }
             (false, None) if self.cert.is_none() && self.key.is_none() => return Ok(config.build()),
-            (false, _) => return Err(SetupError::Options("certificates for etcd need an etcds:// URL")),
+            (false, _) => {
+                return Err(SetupError::InvalidOptions("certificates for etcd need an etcds:// URL"));
+            }
         };
         let own = match (&self.cert, &self.key) {
             (None, None) => None,
@@ -78,7 +82,7 @@ impl EtcdCredentials {
                 Some(ClientCert::new_with_certs(&chain, key))
             }
             _ => {
-                return Err(SetupError::Options(
+                return Err(SetupError::InvalidOptions(
                     "REDOUBT_ETCD_CERT and REDOUBT_ETCD_KEY must be set together",
                 ));
             }

@@ -36,9 +36,9 @@ const RATE_LIMIT_RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone, Debug)]
 pub struct ServiceAccount {
     /// The API server's address, as `HOST:PORT`.
-    pub server: String,
+    pub api_server_address: String,
     /// The directory that holds `ca.crt` and `token`. The kubelet renews both in place.
-    pub folder: PathBuf,
+    pub credentials_dir: PathBuf,
 }
 
 impl ServiceAccount {
@@ -46,12 +46,13 @@ impl ServiceAccount {
     pub(crate) fn from_pod_environment() -> Result<Self, SetupError> {
         let [Ok(host), Ok(port)] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var)
         else {
-            return Err(SetupError::Options(
+            return Err(SetupError::InvalidOptions(
                 "a kubernetes:// URL works only in a pod: KUBERNETES_SERVICE_HOST is not set",
             ));
         };
-        let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-        Ok(Self { server, folder: SERVICE_ACCOUNT_DIR.into() })
+        let api_server_address =
+            if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        Ok(Self { api_server_address, credentials_dir: SERVICE_ACCOUNT_DIR.into() })
     }
 }
 
@@ -85,11 +86,16 @@ impl KubernetesStore {
             .and_then(|rest| rest.split_once('/'))
             .filter(|(namespace, name)| is_name(namespace) && is_name(name))
             .ok_or_else(|| SetupError::Url(url.into()))?;
-        let access =
-            EtcdCredentials { cacert: Some(account.folder.join("ca.crt")), ..EtcdCredentials::default() };
+        let access = EtcdCredentials {
+            cacert: Some(account.credentials_dir.join("ca.crt")),
+            ..EtcdCredentials::default()
+        };
         Ok(Self {
             account: account.clone(),
-            secret_url: format!("https://{}/api/v1/namespaces/{namespace}/secrets/{name}", account.server),
+            secret_url: format!(
+                "https://{}/api/v1/namespaces/{namespace}/secrets/{name}",
+                account.api_server_address
+            ),
             agent: ReloadingAgent::new(&access, true)?,
             cached_records: Mutex::default(),
         })
@@ -100,7 +106,7 @@ impl KubernetesStore {
     /// # Errors
     /// Fails if a real write would fail.
     pub fn check_writable(&self) -> Result<(), MetadataError> {
-        match self.call(Method::PUT, "?dryRun=All", &self.fetch()?.0.to_string(), REQUEST_TIMEOUT) {
+        match self.request_secret(Method::PUT, "?dryRun=All", &self.fetch()?.0.to_string(), REQUEST_TIMEOUT) {
             Ok(_) | Err(MetadataError::Conflict) => Ok(()),
             Err(error) => Err(error),
         }
@@ -113,18 +119,18 @@ impl KubernetesStore {
     }
 
     pub(crate) fn servers(&self) -> &[String] {
-        std::slice::from_ref(&self.account.server)
+        std::slice::from_ref(&self.account.api_server_address)
     }
 
     /// Sends a request for the Secret, and returns the Secret from the response.
-    fn call(
+    fn request_secret(
         &self,
         method: Method,
         query: &str,
         body: &str,
         timeout: Duration,
     ) -> Result<Value, MetadataError> {
-        let path = self.account.folder.join("token");
+        let path = self.account.credentials_dir.join("token");
         let token = std::fs::read_to_string(&path).map_err(|error| {
             MetadataError::Failed(format!("could not read \"{}\": {error}", path.display()))
         })?;
@@ -146,7 +152,7 @@ impl KubernetesStore {
                 response.headers().get("Retry-After").and_then(|value| value.to_str().ok()?.parse().ok());
             Ok((response.status().as_u16(), retry_after_s, response.body_mut().read_to_vec()?))
         };
-        let place = format!("Kubernetes' API at {}", self.account.server);
+        let place = format!("Kubernetes' API at {}", self.account.api_server_address);
         let begun = Instant::now();
         let (status, body) = loop {
             let (status, retry_after_s, body) =
@@ -176,7 +182,7 @@ impl KubernetesStore {
     /// Reads and decodes the Secret. The request has no `resourceVersion`, so it gets the newest state rather than a
     /// cached one.
     fn fetch(&self) -> Result<(Value, Arc<Records>), MetadataError> {
-        let get = |patience| self.call(Method::GET, "", "", patience);
+        let get = |patience| self.request_secret(Method::GET, "", "", patience);
         let secret = get(FIRST_READ_TIMEOUT).or_else(|_| get(REQUEST_TIMEOUT))?;
         let (text, mut decoded) =
             (secret["data"][RECORDS_FIELD].as_str().unwrap_or_default(), self.cached_records.lock());
@@ -219,7 +225,7 @@ impl MetadataStore for KubernetesStore {
             }
             let (revision, bytes) = records.encode_with_write(key, value, receipt)?;
             secret["data"][RECORDS_FIELD] = BASE64_STANDARD.encode(bytes).into();
-            let failure = match self.call(Method::PUT, "", &secret.to_string(), REQUEST_TIMEOUT) {
+            let failure = match self.request_secret(Method::PUT, "", &secret.to_string(), REQUEST_TIMEOUT) {
                 Ok(_) => return Ok(revision),
                 Err(MetadataError::Conflict) => {
                     format!("could not write {key} because of repeated concurrent writes")

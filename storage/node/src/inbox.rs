@@ -31,7 +31,7 @@ const TICKS_UNTIL_IDLE: u32 = 20;
 const BUSY_PAGES_PER_TICK: u64 = 500;
 /// The shard is not idle if the rest of the process uses this much CPU time between two periodic ticks, which are a
 /// second apart. Such CPU use means that the engine is busy with pages that are all in memory.
-const BUSY_CPU_TIME: Duration = Duration::from_millis(100);
+const MAX_IDLE_CPU_TIME: Duration = Duration::from_millis(100);
 
 /// A writer's pending batches, which the shard pulls when it is ready to write them.
 pub trait BatchSource: Send + Sync {
@@ -45,7 +45,7 @@ pub trait BatchSource: Send + Sync {
 
     /// Asks the writer to send its VDL and read floor once both have reached `lsn`, even if no more records follow. The
     /// shard cannot free space until it receives them. Called on the shard's thread.
-    fn request_positions(&self, lsn: Lsn);
+    fn request_vdl_and_floor(&self, lsn: Lsn);
 }
 
 /// The transport for a shard's outgoing messages.
@@ -86,7 +86,7 @@ pub struct ShardHandle {
     counters: Arc<Mutex<ShardCounters>>,
     statuses: Arc<Mutex<PublishedStatus>>,
     pub(crate) page_work: PageJobPool,
-    pub(crate) slicing: SliceMeasure,
+    pub(crate) slice_measure: SliceMeasure,
     pub(crate) scheduler: Option<Arc<dyn crate::Scheduler>>,
 }
 
@@ -141,7 +141,7 @@ pub struct ShardCounters {
     /// The number of damaged log blocks and page images that were replaced from a peer.
     pub damage_repaired: u64,
     /// The number of page stores that are currently unreadable and being rebuilt from other stores.
-    pub stores_lost: u64,
+    pub unreadable_stores: u64,
     /// How many times a page could not be built from any node's copies of its image and records.
     pub damage_unrepairable: u64,
     /// The bytes of log records that writers sent.
@@ -176,7 +176,7 @@ impl std::iter::Sum for ShardCounters {
             chunks_recycled: a.chunks_recycled + b.chunks_recycled,
             damage_found_count: a.damage_found_count + b.damage_found_count,
             damage_repaired: a.damage_repaired + b.damage_repaired,
-            stores_lost: a.stores_lost + b.stores_lost,
+            unreadable_stores: a.unreadable_stores + b.unreadable_stores,
             damage_unrepairable: a.damage_unrepairable + b.damage_unrepairable,
             writer_record_bytes: a.writer_record_bytes + b.writer_record_bytes,
             peer_record_bytes: a.peer_record_bytes + b.peer_record_bytes,
@@ -224,7 +224,7 @@ impl IdleDetector {
         self.has_recent_writes = record_bytes - self.record_bytes >= MAX_IDLE_RECORD_BYTES;
         let is_quiet = !self.has_recent_writes
             && counters.pages_served - self.pages_served < BUSY_PAGES_PER_TICK
-            && other_cpu_time.saturating_sub(self.other_cpu_time) < BUSY_CPU_TIME;
+            && other_cpu_time.saturating_sub(self.other_cpu_time) < MAX_IDLE_CPU_TIME;
         (self.record_bytes, self.pages_served) = (record_bytes, counters.pages_served);
         self.other_cpu_time = other_cpu_time;
         self.idle_ticks = if is_quiet { self.idle_ticks.saturating_add(1) } else { 0 };
@@ -267,7 +267,7 @@ impl ShardHandle {
     /// as a deterministic simulation requires.
     #[must_use]
     pub fn with_timed_slices(self) -> Self {
-        Self { slicing: SliceMeasure::Time, ..self }
+        Self { slice_measure: SliceMeasure::Time, ..self }
     }
 
     /// Makes the shard slow down coalescing while other threads need the CPUs.
@@ -429,7 +429,7 @@ impl ShardHandle {
     pub(crate) fn request_positions(&self, lsn: Lsn) {
         let cargo: Vec<Arc<dyn BatchSource>> =
             self.inbox().batch_sources.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
-        cargo.iter().for_each(|cargo| cargo.request_positions(lsn));
+        cargo.iter().for_each(|cargo| cargo.request_vdl_and_floor(lsn));
     }
 
     /// Does the shard's once-a-second work; called by `tick`. Lets the shard retry work that failed for lack of space,
@@ -566,7 +566,7 @@ mod tests {
         };
         let hardly = Duration::from_millis(5);
         for (bytes, pages, company) in
-            [(MAX_IDLE_RECORD_BYTES, 0, hardly), (0, BUSY_PAGES_PER_TICK, hardly), (0, 0, BUSY_CPU_TIME)]
+            [(MAX_IDLE_RECORD_BYTES, 0, hardly), (0, BUSY_PAGES_PER_TICK, hardly), (0, 0, MAX_IDLE_CPU_TIME)]
         {
             (1..TICKS_UNTIL_IDLE).for_each(|_| assert!(!look(100, 5, hardly)));
             assert!(look(100, 5, hardly));

@@ -273,7 +273,7 @@ fn describe_chunk(
     for block in scanned.scan.blocks_of_node(node).filter(|block| block.header.kind == BlockKind::Records) {
         let Some(contents) = block.contents(&scanned.bytes) else { continue };
         for part in decode_batches(&block.header, &contents).unwrap_or_default() {
-            let (positions, body) = (part.positions, &contents[part.records]);
+            let (positions, body) = (part.positions, &contents[part.record_range]);
             let wanted: Vec<String> = redoubt_page::records(body)
                 .map_while(Result::ok)
                 .filter(|record| (from..=upto).contains(&record.lsn()))

@@ -6,7 +6,7 @@ use std::hash::Hash;
 /// Marks either end of the linked list.
 const END_OF_LIST: usize = usize::MAX;
 
-struct Entry<K, V> {
+struct LruEntry<K, V> {
     key: K,
     value: V,
     newer_index: usize,
@@ -17,7 +17,7 @@ struct Entry<K, V> {
 pub struct Lru<K, V> {
     capacity: usize,
     indexes: HashMap<K, usize>,
-    entries: Vec<Entry<K, V>>,
+    entries: Vec<LruEntry<K, V>>,
     newest_index: usize,
     oldest_index: usize,
 }
@@ -52,7 +52,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
             self.unlink(place);
             place
         } else if self.entries.len() < self.capacity {
-            self.entries.push(Entry { key, value, newer_index: END_OF_LIST, older_index: END_OF_LIST });
+            self.entries.push(LruEntry { key, value, newer_index: END_OF_LIST, older_index: END_OF_LIST });
             self.entries.len() - 1
         } else {
             let place = self.oldest_index;
@@ -99,7 +99,7 @@ impl<K: Copy + Eq + Hash, V> Lru<K, V> {
         }
         self.indexes.clear();
         (self.newest_index, self.oldest_index) = (END_OF_LIST, END_OF_LIST);
-        let mut entries: Vec<Option<Entry<K, V>>> = entries.into_iter().map(Some).collect();
+        let mut entries: Vec<Option<LruEntry<K, V>>> = entries.into_iter().map(Some).collect();
         for place in by_age {
             let entry = entries[place].take().expect("an entry is linked once");
             if keep(&entry.key, &entry.value) {

@@ -19,7 +19,7 @@ pub struct Placement {
     shard_count: usize,
     /// The shard of each protection group that is not where round-robin would put it, because it was assigned when the
     /// shard count was different.
-    exceptions: BTreeMap<PgId, usize>,
+    shard_overrides: BTreeMap<PgId, usize>,
 }
 
 impl Placement {
@@ -32,15 +32,15 @@ impl Placement {
         let mut held: Vec<(usize, Address)> = held.collect();
         // If a group has two segments, the later one counts, because it has replaced the other.
         held.sort_by_key(|(_, address)| address.segment);
-        let mut exceptions = BTreeMap::new();
-        exceptions.extend(held.iter().map(|(shard, address)| (address.pg, *shard)));
-        exceptions.retain(|pg: &PgId, shard| pg.get() as usize % shard_count != *shard);
-        Self { shard_count, exceptions }
+        let mut shard_overrides = BTreeMap::new();
+        shard_overrides.extend(held.iter().map(|(shard, address)| (address.pg, *shard)));
+        shard_overrides.retain(|pg: &PgId, shard| pg.get() as usize % shard_count != *shard);
+        Self { shard_count, shard_overrides }
     }
 
     /// Returns the shard that holds, or will hold, a protection group.
     pub fn shard_of_group(&self, pg: PgId) -> usize {
-        self.exceptions.get(&pg).copied().unwrap_or(pg.get() as usize % self.shard_count)
+        self.shard_overrides.get(&pg).copied().unwrap_or(pg.get() as usize % self.shard_count)
     }
 
     /// Parses the output of this type's `Display` implementation. Returns `None` if the text is malformed or needs more
@@ -52,14 +52,14 @@ impl Placement {
             let (pg, shard) = word.split_once(':')?;
             Some((PgId::new(pg.parse().ok()?), shard.parse().ok().filter(|shard| *shard < shards)?))
         };
-        Some(Self { shard_count, exceptions: words.map(place).collect::<Option<_>>()? })
+        Some(Self { shard_count, shard_overrides: words.map(place).collect::<Option<_>>()? })
     }
 }
 
 impl fmt::Display for Placement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.shard_count)?;
-        self.exceptions.iter().try_for_each(|(pg, shard)| write!(f, ",{}:{shard}", pg.get()))
+        self.shard_overrides.iter().try_for_each(|(pg, shard)| write!(f, ",{}:{shard}", pg.get()))
     }
 }
 

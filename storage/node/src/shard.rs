@@ -152,7 +152,7 @@ pub struct Shard<S: Storage> {
     nodes: Vec<Node<S>>,
     /// Speeds up finding the node that holds a segment. The array is indexed by the low byte of a segment ID. Each
     /// element is the index of the node on which such a segment was last found.
-    slot_hints: [Cell<u8>; 256],
+    segment_slot_hints: [Cell<u8>; 256],
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,
     checkpoint: RefCell<crate::checkpoint::Checkpoint>,
@@ -212,7 +212,7 @@ impl<S: Storage> Shard<S> {
         self.update_lost_store_count();
         let (write, mut read, mut background) =
             (pin!(self.write_loop()), pin!(self.read_loop()), pin!(self.background_loop()));
-        let slicing = self.handle.slicing;
+        let slicing = self.handle.slice_measure;
         let read = poll_fn(|context| slicing.poll(read.as_mut(), context).0);
         let background = poll_fn(|context| {
             let (polled, has_yielded) = slicing.poll(background.as_mut(), context);
@@ -254,7 +254,7 @@ impl<S: Storage> Shard<S> {
             let segments = self.nodes.get(slot)?.segments.borrow_mut();
             Some((slot, RefMut::filter_map(segments, |segments| segments.get_mut(&segment)).ok()?))
         };
-        let hint = &self.slot_hints[usize::from(segment.get() as u8)];
+        let hint = &self.segment_slot_hints[usize::from(segment.get() as u8)];
         on_node(hint.get().into())
             .or_else(|| on_node(self.slot_of_segment(segment).inspect(|slot| hint.set(*slot as u8))?))
     }

@@ -14,7 +14,7 @@ use crate::log::bytes::{u32_at, u64_at};
 
 const HISTORY_TAG: u8 = 1;
 const SEGMENT_TAG: u8 = 2;
-const STORE_TAG: u8 = 3;
+const PAGE_STORE_TAG: u8 = 3;
 const CHECKPOINT_TAG: u8 = 4;
 /// The size of an item's header: its tag and length.
 const ITEM_HEADER_BYTES: usize = 5;
@@ -93,7 +93,7 @@ pub fn put_segment_item(out: &mut Vec<u8>, control: &ControlState, point: &Resto
 pub fn put_store_item(out: &mut Vec<u8>, store: (u64, u64)) {
     let mut item = store.0.to_le_bytes().to_vec();
     item.extend_from_slice(&store.1.to_le_bytes());
-    put_item(out, STORE_TAG, &item);
+    put_item(out, PAGE_STORE_TAG, &item);
 }
 
 fn put_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
@@ -141,7 +141,7 @@ impl NodeState {
             match header[0] {
                 HISTORY_TAG => self.apply_history(item)?,
                 SEGMENT_TAG => self.apply_segment(item)?,
-                STORE_TAG if item.len() == 16 => {
+                PAGE_STORE_TAG if item.len() == 16 => {
                     self.store_id_and_sequence = (u64_at(item, 0), u64_at(item, 8))
                 }
                 CHECKPOINT_TAG if item.len() == 8 => self.checkpoint_number = u64_at(item, 0),

@@ -68,9 +68,9 @@ impl SliceMeasure {
 /// Yields if the current time slice is used up. After one yield the task continues, even if the next slice is used up
 /// too. Otherwise one read could starve another by using up every slice.
 pub(crate) async fn yield_if_due() {
-    if !take_step() {
+    if !try_take_step() {
         yield_now().await;
-        take_step();
+        try_take_step();
     }
 }
 
@@ -148,7 +148,7 @@ fn merge_step<'a, T: Copy, K: Ord>(
 }
 
 /// Counts one step against the current time slice. Returns false if the slice is used up.
-fn take_step() -> bool {
+fn try_take_step() -> bool {
     match REMAINING_BUDGET.get() {
         SliceBudget::Unlimited => {}
         SliceBudget::Steps(0) => return false,

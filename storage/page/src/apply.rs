@@ -10,9 +10,10 @@ use crate::delta::visit_steps;
 use crate::ids::{Lsn, PageId};
 use crate::op::{Op, Ops, PatchTarget};
 use crate::page::{
-    BLANK_KIND, CHECKSUM_OFFSET, FREE_END_OFFSET, FREE_START_OFFSET, GARBAGE_OFFSET, KIND_OFFSET, LSN_OFFSET,
-    MAX_SPECIAL_BYTES, PAGE_BYTES, PAGE_HEADER_BYTES, PAGE_ID_OFFSET, PAGE_VERSION, Page, PageError,
-    SLOT_BYTES, SLOT_COUNT_OFFSET, SPECIAL_START_OFFSET, UNUSED_SLOTS_OFFSET, VERSION_OFFSET, split_slot,
+    BLANK_PAGE_KIND, CHECKSUM_OFFSET, FREE_END_OFFSET, FREE_START_OFFSET, GARBAGE_BYTES_OFFSET, KIND_OFFSET,
+    LSN_OFFSET, MAX_SPECIAL_BYTES, PAGE_BYTES, PAGE_HEADER_BYTES, PAGE_ID_OFFSET, PAGE_VERSION, Page,
+    PageError, SLOT_BYTES, SLOT_COUNT_OFFSET, SPECIAL_START_OFFSET, UNUSED_SLOTS_OFFSET, VERSION_OFFSET,
+    split_slot,
 };
 use crate::record::RecordRef;
 
@@ -74,14 +75,14 @@ pub enum ApplyError {
         available_bytes: usize,
     },
     /// A patch extends beyond the end of its target.
-    #[error("patch of bytes {start}..{end} in {len_bytes}")]
+    #[error("patch of bytes {start_offset}..{end_offset} in {target_len_bytes}")]
     PatchOutOfBounds {
         /// The offset of the patch's first byte.
-        start: usize,
+        start_offset: usize,
         /// The offset just past the patch's last byte.
-        end: usize,
+        end_offset: usize,
         /// The target's length.
-        len_bytes: usize,
+        target_len_bytes: usize,
     },
     /// The delta is not valid for the source item in this slot.
     #[error("the delta does not fit the item in slot {0}")]
@@ -180,8 +181,8 @@ pub fn apply_op(page: &mut Page, op: &Op<'_>) -> Result<(), ApplyError> {
             space.store(page);
             Ok(())
         }
-        Op::FullImage { bytes } => full_image(page, bytes),
-        Op::Discard => initialise(page, BLANK_KIND, &[]),
+        Op::FullImage { bytes } => apply_full_image(page, bytes),
+        Op::Discard => initialise(page, BLANK_PAGE_KIND, &[]),
         Op::CopyItem { slot, source_slot, delta } => copy_item(page, slot, source_slot, delta),
     }
 }
@@ -295,7 +296,7 @@ fn truncate_items(page: &mut Page, from_slot: u16) -> Result<(), ApplyError> {
 
 // Not inlined, so that the other operations do not pay for its large stack frame.
 #[inline(never)]
-fn full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), ApplyError> {
+fn apply_full_image(page: &mut Page, image: &[u8; PAGE_BYTES]) -> Result<(), ApplyError> {
     let before: [u8; PAGE_BYTES] = *page.bytes();
     let (page_id, lsn) = (page.page_id(), page.lsn());
     page.bytes_mut().copy_from_slice(image);
@@ -353,7 +354,7 @@ impl SpaceInfo {
             free_start: field(FREE_START_OFFSET),
             free_end: field(FREE_END_OFFSET),
             special_start: field(SPECIAL_START_OFFSET),
-            garbage_bytes: field(GARBAGE_OFFSET),
+            garbage_bytes: field(GARBAGE_BYTES_OFFSET),
         };
         let ordered = space.free_start == PAGE_HEADER_BYTES + space.slot_count * SLOT_BYTES
             && space.free_start <= space.free_end
@@ -370,7 +371,7 @@ impl SpaceInfo {
         page.put_u16(UNUSED_SLOTS_OFFSET, to_u16(self.unused_slots));
         page.put_u16(FREE_START_OFFSET, to_u16(self.free_start));
         page.put_u16(FREE_END_OFFSET, to_u16(self.free_end));
-        page.put_u16(GARBAGE_OFFSET, to_u16(self.garbage_bytes));
+        page.put_u16(GARBAGE_BYTES_OFFSET, to_u16(self.garbage_bytes));
     }
 
     fn no_such_slot(&self, slot: u16) -> ApplyError {
@@ -414,16 +415,16 @@ impl SpaceInfo {
         offset: u16,
         len: usize,
     ) -> Result<Range<usize>, ApplyError> {
-        let (target_start, len_bytes) = match target {
+        let (target_start, target_len_bytes) = match target {
             PatchTarget::Slot(slot) => self.item_location(page, slot)?,
             PatchTarget::Special => (self.special_start, PAGE_BYTES - self.special_start),
         };
-        let start = usize::from(offset);
-        let end = start + len;
-        if end > len_bytes {
-            return Err(ApplyError::PatchOutOfBounds { start, end, len_bytes });
+        let start_offset = usize::from(offset);
+        let end_offset = start_offset + len;
+        if end_offset > target_len_bytes {
+            return Err(ApplyError::PatchOutOfBounds { start_offset, end_offset, target_len_bytes });
         }
-        Ok(target_start + start..target_start + end)
+        Ok(target_start + start_offset..target_start + end_offset)
     }
 
     /// Allocates space and a slot for an item of `len` bytes. Returns the byte range into which the caller must write

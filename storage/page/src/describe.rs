@@ -9,7 +9,7 @@ use crate::page::Page;
 use crate::record::RecordRef;
 
 /// The number of leading bytes of an item that a description shows.
-const SHOWN_BYTES: usize = 16;
+const PREVIEW_BYTES: usize = 16;
 
 /// Describes a record, with one line for its header and one for each operation.
 pub fn describe(record: &RecordRef<'_>) -> String {
@@ -100,10 +100,10 @@ fn shift_suffix(shift: bool) -> &'static str {
 /// Formats the length of `bytes`, followed by the first few in hexadecimal.
 fn format_hex_preview(bytes: &[u8]) -> String {
     let mut text = format!("{} bytes", bytes.len());
-    for (at, byte) in bytes.iter().take(SHOWN_BYTES).enumerate() {
+    for (at, byte) in bytes.iter().take(PREVIEW_BYTES).enumerate() {
         let _ = write!(text, "{}{byte:02x}", if at == 0 { " " } else { "" });
     }
-    if bytes.len() > SHOWN_BYTES {
+    if bytes.len() > PREVIEW_BYTES {
         text.push_str("..");
     }
     text

@@ -22,7 +22,7 @@ pub const MAX_TESTS: usize = 128;
 pub const MAX_OPERAND_BYTES: usize = 255;
 /// The value in [`RowLayout::value_lengths`] that marks a field tag (type byte) as variable-length. In a row, such a
 /// tag is followed by a varint with the length of the field's value.
-pub const LENGTH_PREFIXED: u8 = 0xfe;
+pub const LENGTH_PREFIXED_MARKER: u8 = 0xfe;
 /// The entry in [`RowLayout::value_lengths`] for a tag that no field uses.
 pub const UNUSED_TAG: u8 = 0xff;
 /// The jump target that ends a filter program and keeps the row.
@@ -94,7 +94,7 @@ impl RowLayout {
         let length = match self.value_lengths[usize::from(tag)] {
             UNUSED_TAG => return None,
             // Two varint bytes suffice for any length within a page.
-            LENGTH_PREFIXED => match usize::from(*fields.split_off_first()?) {
+            LENGTH_PREFIXED_MARKER => match usize::from(*fields.split_off_first()?) {
                 low @ ..0x80 => low,
                 low => low & 0x7f | usize::from(*fields.split_off_first()?) << 7,
             },

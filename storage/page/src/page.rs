@@ -23,7 +23,7 @@ pub const MAX_ITEM_BYTES: usize = MAX_SPECIAL_BYTES - SLOT_BYTES;
 pub const PAGE_VERSION: u8 = 1;
 
 /// The kind of a discarded page.
-pub(crate) const BLANK_KIND: u8 = 0;
+pub(crate) const BLANK_PAGE_KIND: u8 = 0;
 
 pub(crate) const CHECKSUM_OFFSET: usize = 0;
 pub(crate) const VERSION_OFFSET: usize = 4;
@@ -35,7 +35,7 @@ pub(crate) const SLOT_COUNT_OFFSET: usize = 24;
 pub(crate) const FREE_START_OFFSET: usize = 26;
 pub(crate) const FREE_END_OFFSET: usize = 28;
 pub(crate) const SPECIAL_START_OFFSET: usize = 30;
-pub(crate) const GARBAGE_OFFSET: usize = 32;
+pub(crate) const GARBAGE_BYTES_OFFSET: usize = 32;
 pub(crate) const UNUSED_SLOTS_OFFSET: usize = 34;
 pub(crate) const RESERVED_OFFSET: usize = 36;
 
@@ -46,12 +46,12 @@ pub enum PageError {
     #[error("a page has {PAGE_BYTES} bytes, not {0}")]
     Length(usize),
     /// The checksum does not match, because of bit rot or a torn write.
-    #[error("page checksum mismatch: stored {stored:#010x}, computed {computed:#010x}")]
+    #[error("page checksum mismatch: stored {stored_checksum:#010x}, computed {computed_checksum:#010x}")]
     Checksum {
         /// The checksum stored in the page.
-        stored: u32,
+        stored_checksum: u32,
         /// The checksum computed from the page's bytes.
-        computed: u32,
+        computed_checksum: u32,
     },
     /// The image belongs to another page, because of a misdirected write or read.
     #[error("page {found} found where page {expected} should be")]
@@ -94,7 +94,7 @@ impl Page {
 
     /// Whether this page equals [`Page::blank`] for its ID and LSN, ignoring the checksum.
     pub fn is_blank(&self) -> bool {
-        self.bytes[KIND_OFFSET] == BLANK_KIND
+        self.bytes[KIND_OFFSET] == BLANK_PAGE_KIND
             && self.slot_count() == 0
             && usize::from(self.u16_at(FREE_END_OFFSET)) == PAGE_BYTES
             && self.bytes[PAGE_HEADER_BYTES..] == [0; MAX_SPECIAL_BYTES]
@@ -218,7 +218,7 @@ impl Page {
     /// Bytes that would be free after a compaction.
     #[inline]
     pub fn reclaimable_free_bytes(&self) -> usize {
-        self.free_bytes() + usize::from(self.u16_at(GARBAGE_OFFSET))
+        self.free_bytes() + usize::from(self.u16_at(GARBAGE_BYTES_OFFSET))
     }
 
     /// Whether an item of `len` bytes and its slot fit, possibly after a compaction, which the insertion performs
@@ -258,9 +258,9 @@ impl Page {
     /// # Errors
     /// Returns the first problem found. The caller must repair the page from a peer, and never treat it as absent.
     pub fn verify(&self, page_id: PageId) -> Result<(), PageError> {
-        let (stored, computed) = (self.u32_at(CHECKSUM_OFFSET), page_checksum(&self.bytes));
-        if stored != computed {
-            return Err(PageError::Checksum { stored, computed });
+        let (stored_checksum, computed_checksum) = (self.u32_at(CHECKSUM_OFFSET), page_checksum(&self.bytes));
+        if stored_checksum != computed_checksum {
+            return Err(PageError::Checksum { stored_checksum, computed_checksum });
         }
         self.check_page_id(page_id)?;
         self.check_header()
@@ -319,7 +319,9 @@ impl Page {
         if self.slot_count() > 0 && matches!(self.slot_at(self.slot_count() - 1), Some((0, _))) {
             return Err(PageError::Structure("the last slot is unused"));
         }
-        if live_bytes + usize::from(self.u16_at(GARBAGE_OFFSET)) != usize::from(special_start - free_end) {
+        if live_bytes + usize::from(self.u16_at(GARBAGE_BYTES_OFFSET))
+            != usize::from(special_start - free_end)
+        {
             return Err(PageError::Structure("garbage count"));
         }
         Ok(())
@@ -350,7 +352,7 @@ impl Page {
                     FREE_START_OFFSET,
                     FREE_END_OFFSET,
                     SPECIAL_START_OFFSET,
-                    GARBAGE_OFFSET,
+                    GARBAGE_BYTES_OFFSET,
                 ]
                 .map(|at| usize::from(self.u16_at(at)));
                 if start != PAGE_HEADER_BYTES + slots * SLOT_BYTES {

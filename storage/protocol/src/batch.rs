@@ -18,7 +18,7 @@ pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 const INITIAL_CPL_CAPACITY: usize = 16;
 /// The extra capacity of a batch buffer, so that a batch can be this much longer than the previous one without a
 /// reallocation.
-const SPARE_BYTES: usize = 256;
+const SPARE_CAPACITY_BYTES: usize = 256;
 
 /// A run of records of one protection group with consecutive LSNs, each directly following the previous one in the
 /// volume.
@@ -38,8 +38,8 @@ pub struct LsnRun {
 pub struct BatchSummary {
     pg: PgId,
     prev_pg_lsn: Lsn,
-    first: Lsn,
-    last: Lsn,
+    first_lsn: Lsn,
+    last_lsn: Lsn,
     runs: Vec<LsnRun>,
     cpls: Vec<Lsn>,
     record_count: u32,
@@ -70,14 +70,14 @@ impl BatchSummary {
         let mut summary = BatchSummary {
             pg: header.pg,
             prev_pg_lsn: header.prev_pg_lsn,
-            first: header.lsn,
-            last: header.lsn,
+            first_lsn: header.lsn,
+            last_lsn: header.lsn,
             runs: Vec::with_capacity(1),
             cpls: Vec::with_capacity(INITIAL_CPL_CAPACITY),
             record_count: 0,
         };
         summary.push_run(header);
-        summary.count_record(header);
+        summary.add_record(header);
         summary
     }
 
@@ -85,7 +85,7 @@ impl BatchSummary {
         if header.pg != self.pg {
             return Err(BatchError::MixedGroups(header.lsn));
         }
-        let last = self.last();
+        let last = self.last_lsn();
         if header.prev_pg_lsn != last || header.prev_volume_lsn < last {
             return Err(BatchError::BrokenLink(header.lsn));
         }
@@ -96,7 +96,7 @@ impl BatchSummary {
         } else {
             self.push_run(header);
         }
-        self.count_record(header);
+        self.add_record(header);
         Ok(())
     }
 
@@ -109,11 +109,11 @@ impl BatchSummary {
     }
 
     #[inline]
-    fn count_record(&mut self, header: &RecordHeader) {
+    fn add_record(&mut self, header: &RecordHeader) {
         if header.flags.is_cpl() {
             self.cpls.push(header.lsn);
         }
-        self.last = header.lsn;
+        self.last_lsn = header.lsn;
         self.record_count += 1;
     }
 
@@ -128,13 +128,13 @@ impl BatchSummary {
     }
 
     /// The LSN of the first record.
-    pub fn first(&self) -> Lsn {
-        self.first
+    pub fn first_lsn(&self) -> Lsn {
+        self.first_lsn
     }
 
     /// The LSN of the last record.
-    pub fn last(&self) -> Lsn {
-        self.last
+    pub fn last_lsn(&self) -> Lsn {
+        self.last_lsn
     }
 
     /// The records as runs of consecutive LSNs, in ascending order. There is at least one run.
@@ -155,10 +155,10 @@ impl BatchSummary {
     /// The last record of the batch at or below `lsn`.
     #[inline]
     pub fn last_at_or_below(&self, lsn: Lsn) -> Option<Lsn> {
-        if lsn >= self.last {
-            return Some(self.last);
+        if lsn >= self.last_lsn {
+            return Some(self.last_lsn);
         }
-        if lsn < self.first {
+        if lsn < self.first_lsn {
             return None;
         }
         let at = self.runs.partition_point(|r| r.first <= lsn);
@@ -239,7 +239,7 @@ impl RecordBatch {
     /// The part of the batch in `(after, upto]`, or `None` if no record is in that range. It shares the bytes, and only
     /// scans the records if some are cut off.
     pub fn slice(&self, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
-        if after < self.0.summary.first() && upto >= self.0.summary.last() {
+        if after < self.0.summary.first_lsn() && upto >= self.0.summary.last_lsn() {
             return Some(self.clone());
         }
         let mut summary: Option<BatchSummary> = None;
@@ -309,7 +309,7 @@ impl BatchBuilder {
     /// the same size.
     pub fn take(&mut self) -> Option<RecordBatch> {
         let summary = Arc::new(self.summary.take()?);
-        let capacity = self.bytes.len() + SPARE_BYTES;
+        let capacity = self.bytes.len() + SPARE_CAPACITY_BYTES;
         let bytes = core::mem::replace(&mut self.bytes, Vec::with_capacity(capacity));
         Some(RecordBatch::new(SharedBytes::from(bytes), summary))
     }

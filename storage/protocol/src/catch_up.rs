@@ -28,7 +28,7 @@ pub use receiver::PageTransferProgress;
 pub const CATCH_UP_TICK_MS: u64 = 200;
 /// The retry interval for a segment's requests for page images, and for its requests for missing records to segments in
 /// the same shard.
-const RETRY_MS: u64 = 2_000;
+const RETRY_INTERVAL_MS: u64 = 2_000;
 
 /// How a message reaches another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ pub enum CatchUpEvent {
         /// The driver's handle for the peer that requested the pages.
         to: SenderId,
         /// The response to send, without its pages.
-        request: Images,
+        response: Images,
     },
     /// The pages of [`CatchUpAction::ServePages`] have been sent. The driver now prefetches the pages for the next
     /// message.
@@ -101,7 +101,7 @@ pub enum CatchUpAction {
         /// The driver's handle for the peer that requested the pages.
         to: SenderId,
         /// The response to send, without its pages.
-        request: Images,
+        response: Images,
     },
     /// Drop the pages that were read ahead for a transfer that has ended.
     DropReadAhead(TransferId),
@@ -178,7 +178,7 @@ impl CatchUp {
             CatchUpEvent::RecordsReceived => self.has_received_records = true,
             CatchUpEvent::PagesReceived(pg) => {
                 if self.gossip.is_some() || !self.bugs.has(InjectedBug::EmbeddedRequestNotRepeated) {
-                    self.retry_at_ms.entry(pg).or_insert(now_ms + RETRY_MS);
+                    self.retry_at_ms.entry(pg).or_insert(now_ms + RETRY_INTERVAL_MS);
                 }
             }
             CatchUpEvent::BackgroundPassFinished => self.sync_local_peers(now_ms, local, &mut actions),
@@ -191,8 +191,8 @@ impl CatchUp {
             CatchUpEvent::StagingFailed(at) => {
                 with_segment(at, local, &mut actions, SegmentCore::abandon_page_transfer);
             }
-            CatchUpEvent::PagesRequested { to, request } => {
-                self.donor.on_request(now_ms, to, request, &mut actions);
+            CatchUpEvent::PagesRequested { to, response } => {
+                self.donor.on_request(now_ms, to, response, &mut actions);
             }
             CatchUpEvent::PagesSent(id) => self.donor.on_sent(id),
             CatchUpEvent::ServingEnded(id) => self.donor.on_serving_ended(id, &mut actions),
@@ -225,7 +225,7 @@ impl CatchUp {
         }
         if self.has_local_peers {
             self.unsynced_groups.insert(pg);
-            self.next_comparison_ms.get_or_insert(now_ms + RETRY_MS);
+            self.next_comparison_ms.get_or_insert(now_ms + RETRY_INTERVAL_MS);
         }
     }
 
@@ -256,7 +256,7 @@ impl CatchUp {
             if *at_ms > now_ms {
                 return true;
             }
-            *at_ms = now_ms + RETRY_MS;
+            *at_ms = now_ms + RETRY_INTERVAL_MS;
             let mut goes_on = false;
             local.visit_group(*pg, &mut |core| {
                 if !core.is_receiving_pages() {
@@ -307,7 +307,7 @@ impl CatchUp {
             });
             is_uneven
         });
-        self.next_comparison_ms = (!self.unsynced_groups.is_empty()).then_some(now_ms + RETRY_MS);
+        self.next_comparison_ms = (!self.unsynced_groups.is_empty()).then_some(now_ms + RETRY_INTERVAL_MS);
     }
 }
 
@@ -348,7 +348,7 @@ fn request_pages(
 /// Invites the other full segments to join a page transfer as donors, each supplying some of the pages. Segments in the
 /// same shard are skipped, because they read from the same disk.
 fn invite_donors(core: &mut SegmentCore, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
-    for invitation in core.image_invitations() {
+    for invitation in core.take_donor_invitations() {
         if let Some(Route::Remote(origin)) = route_to_peer(core, invitation.to, local) {
             actions.push(CatchUpAction::Send(origin, Message::ImageRequest(invitation)));
         }

@@ -81,7 +81,7 @@ impl<'a> Encoder<'a> {
         self.u8(u8::from(value));
     }
 
-    pub(crate) fn count(&mut self, value: usize) {
+    pub(crate) fn list_len(&mut self, value: usize) {
         self.u32(u32::try_from(value).expect("lists are bounded far below 2^32"));
     }
 
@@ -99,7 +99,7 @@ impl<'a> Encoder<'a> {
 
     pub(crate) fn history(&mut self, history: &TruncationHistory) {
         self.u64(history.epoch().get());
-        self.count(history.ranges().len());
+        self.list_len(history.ranges().len());
         for range in history.ranges() {
             self.lsn(range.start_lsn);
             self.lsn(range.end_lsn);
@@ -109,14 +109,14 @@ impl<'a> Encoder<'a> {
 
     pub(crate) fn membership(&mut self, membership: &Membership) {
         self.u64(membership.epoch().get());
-        self.count(membership.members().len());
+        self.list_len(membership.members().len());
         for member in membership.members() {
             self.u64(member.segment.get());
             self.u16(member.node.get());
             self.u8(member.zone.get());
             self.lsn(member.join_lsn);
         }
-        self.count(membership.quorum_alternatives().len());
+        self.list_len(membership.quorum_alternatives().len());
         for pair in membership.quorum_alternatives() {
             self.quorum(&pair.write);
             self.quorum(&pair.read);
@@ -128,17 +128,17 @@ impl<'a> Encoder<'a> {
             QuorumSet::AtLeast { min_count, segments } => {
                 self.u8(0);
                 self.u8(*min_count);
-                self.count(segments.len());
+                self.list_len(segments.len());
                 segments.iter().for_each(|s| self.u64(s.get()));
             }
-            QuorumSet::And(terms) => self.terms(1, terms),
-            QuorumSet::Or(terms) => self.terms(2, terms),
+            QuorumSet::And(terms) => self.quorum_terms(1, terms),
+            QuorumSet::Or(terms) => self.quorum_terms(2, terms),
         }
     }
 
-    fn terms(&mut self, tag: u8, terms: &[QuorumSet]) {
+    fn quorum_terms(&mut self, tag: u8, terms: &[QuorumSet]) {
         self.u8(tag);
-        self.count(terms.len());
+        self.list_len(terms.len());
         terms.iter().for_each(|t| self.quorum(t));
     }
 }
@@ -207,7 +207,7 @@ impl<'a> Decoder<'a> {
 
     /// Reads the length of a list whose elements take at least `each_bytes` each. A length that the input cannot
     /// contain is rejected before anything is allocated.
-    pub(crate) fn count(&mut self, field: &'static str, each_bytes: usize) -> Result<usize, DecodeError> {
+    pub(crate) fn list_len(&mut self, field: &'static str, each_bytes: usize) -> Result<usize, DecodeError> {
         let count = self.u32()?;
         let fits = usize::try_from(count).ok().filter(|c| *c <= self.remaining() / each_bytes);
         fits.ok_or(DecodeError::OutOfRange { field, value: u64::from(count) })
@@ -261,7 +261,7 @@ impl<'a> Decoder<'a> {
 
     pub(crate) fn history(&mut self) -> Result<TruncationHistory, DecodeError> {
         let epoch = self.volume_epoch()?;
-        let count = self.count("truncated ranges", 24)?;
+        let count = self.list_len("truncated ranges", 24)?;
         let mut ranges = Vec::with_capacity(count);
         for _ in 0..count {
             ranges.push(TruncatedRange {
@@ -275,7 +275,7 @@ impl<'a> Decoder<'a> {
 
     pub(crate) fn membership(&mut self) -> Result<Membership, DecodeError> {
         let epoch = self.membership_epoch()?;
-        let count = self.count("members", 19)?;
+        let count = self.list_len("members", 19)?;
         if count > MAX_QUORUM_SEGMENTS {
             return Err(DecodeError::OutOfRange { field: "members", value: count as u64 });
         }
@@ -288,7 +288,7 @@ impl<'a> Decoder<'a> {
                 join_lsn: self.lsn()?,
             });
         }
-        let count = self.count("quorum pairs", 12)?;
+        let count = self.list_len("quorum pairs", 12)?;
         if count > MAX_QUORUM_TERMS {
             return Err(DecodeError::OutOfRange { field: "quorum pairs", value: count as u64 });
         }
@@ -306,7 +306,7 @@ impl<'a> Decoder<'a> {
         let tag = self.u8()?;
         if tag == 0 {
             let min_count = self.u8()?;
-            let count = self.count("quorum segments", 8)?;
+            let count = self.list_len("quorum segments", 8)?;
             if count > MAX_QUORUM_SEGMENTS {
                 return Err(DecodeError::OutOfRange { field: "quorum segments", value: count as u64 });
             }
@@ -314,7 +314,7 @@ impl<'a> Decoder<'a> {
             return Ok(QuorumSet::AtLeast { min_count, segments });
         }
         let depth_left = depth_left.checked_sub(1).ok_or(QuorumError::TooDeep)?;
-        let count = self.count("quorum terms", 5)?;
+        let count = self.list_len("quorum terms", 5)?;
         if count > MAX_QUORUM_TERMS {
             return Err(DecodeError::OutOfRange { field: "quorum terms", value: count as u64 });
         }

@@ -126,7 +126,7 @@ impl CopyReport {
         let mut bytes = Vec::new();
         let mut w = Encoder::new(&mut bytes);
         w.u64(self.next_stored_page.map_or(u64::MAX, |page| page.get()));
-        w.count(self.copies.len());
+        w.list_len(self.copies.len());
         for copy in &self.copies {
             w.bool(copy.is_some());
             let Some(copy) = copy else { continue };
@@ -152,7 +152,7 @@ impl CopyReport {
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Decoder::new(bytes);
         let mut report = Self { next_stored_page: PageId::try_new(r.u64()?), copies: Vec::new() };
-        let count = r.count("copies", 1)?;
+        let count = r.list_len("copies", 1)?;
         if count > u64::BITS as usize {
             return Err(DecodeError::OutOfRange { field: "copies", value: count as u64 });
         }

@@ -123,7 +123,7 @@ pub struct Election {
     appointment: Appointment,
     /// The time until which a writer on another machine is assumed to be alive, so that this router does not try to
     /// replace it.
-    trusted_until_ms: u64,
+    writer_presumed_alive_until_ms: u64,
     successor_run_id: Option<u64>,
     fenced_epoch: u64,
     stored_record: StoredElection,
@@ -215,7 +215,7 @@ impl Election {
         let others = heard.filter_map(|(router, (candidate, _))| Some((*router, (*candidate)?)));
         let all = others.chain(self.best_local_candidate(now_ms).map(|own| (self.router_id, own)));
         all.filter(|(_, candidate)| Some(candidate.run_id) != self.appointment.writer_run_id)
-            .max_by_key(|(_, candidate)| self.rank(candidate))
+            .max_by_key(|(_, candidate)| self.candidate_rank(candidate))
     }
 
     /// The announcement to send to the other routers.
@@ -237,7 +237,7 @@ impl Election {
             (self.is_stored_record_current, self.next_read_ms) = (false, now_ms);
         }
         if announcement.has_writer && announcement.appointment == self.appointment {
-            self.trusted_until_ms = now_ms + self.lease_ms / 2;
+            self.writer_presumed_alive_until_ms = now_ms + self.lease_ms / 2;
         }
     }
 
@@ -265,7 +265,7 @@ impl Election {
             {
                 // The writer is alive, but this router cannot reach it. Trust it for longer, because each challenge
                 // costs two writes.
-                self.trusted_until_ms = now_ms + 2 * self.lease_ms;
+                self.writer_presumed_alive_until_ms = now_ms + 2 * self.lease_ms;
             }
             self.stored_record = StoredElection { revision, record, first_seen_ms: now_ms };
         }
@@ -338,12 +338,16 @@ impl Election {
         let has_stood = self.stored_record.record == challenge
             && now_ms > self.stored_record.first_seen_ms + self.lease_ms;
         let may_take_over = has_stood || self.bugs.has(InjectedBug::DeposedWithoutChallenge);
-        (now_ms > self.trusted_until_ms).then_some(if may_take_over { takeover } else { challenge })
+        (now_ms > self.writer_presumed_alive_until_ms).then_some(if may_take_over {
+            takeover
+        } else {
+            challenge
+        })
     }
 
     fn adopt_appointment(&mut self, appointment: Appointment, now_ms: u64) {
         (self.appointment, self.successor_run_id) = (appointment, None);
-        self.trusted_until_ms = now_ms + self.lease_ms / 2;
+        self.writer_presumed_alive_until_ms = now_ms + self.lease_ms / 2;
     }
 
     fn local_writer(&self) -> Option<&Instance> {
@@ -358,10 +362,10 @@ impl Election {
     fn best_local_candidate(&self, now_ms: u64) -> Option<Candidate> {
         let eligible = self.instances.values().filter(|instance| instance.role == InstanceRole::Eligible);
         let alive = eligible.filter(|instance| self.is_recent(instance.last_heartbeat_ms, now_ms));
-        alive.map(|instance| instance.candidate).max_by_key(|candidate| self.rank(candidate))
+        alive.map(|instance| instance.candidate).max_by_key(|candidate| self.candidate_rank(candidate))
     }
 
-    fn rank(&self, candidate: &Candidate) -> (bool, u64, Reverse<u16>) {
+    fn candidate_rank(&self, candidate: &Candidate) -> (bool, u64, Reverse<u16>) {
         (
             Some(candidate.run_id) == self.successor_run_id,
             candidate.applied_lsn,

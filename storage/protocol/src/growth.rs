@@ -22,10 +22,10 @@ use crate::replacement::NewSegmentParams;
 use crate::survey::VolumeLayout;
 use crate::writer::WriterCore;
 
-const RESEND_MS: u64 = 1000;
+const RESEND_INTERVAL_MS: u64 = 1000;
 /// How long to wait for the remaining nodes once a write quorum has created its segments.
 const STRAGGLER_TIMEOUT_MS: u64 = 2000;
-const ROUND_TIMEOUT_MS: u64 = 30_000;
+const REQUEST_ROUND_TIMEOUT_MS: u64 = 30_000;
 /// The number of segment IDs that are skipped when a stale volume record is corrected. Nodes that are down may have
 /// segments with IDs that were never reported.
 const SKIPPED_SEGMENT_IDS: u64 = 1 << 20;
@@ -116,14 +116,14 @@ pub enum AddGroupError {
 enum RequestRound {
     Create,
     Activate,
-    Confirm,
+    ConfirmEpoch,
 }
 
 /// The state machine that adds one protection group to a volume.
 #[derive(Debug)]
 pub struct AddGroupCore {
     known_counters: VolumeCounters,
-    new_segment: NewSegmentParams,
+    new_segment_params: NewSegmentParams,
     history: Arc<TruncationHistory>,
     nodes: Vec<(NodeId, Zone)>,
     /// The nodes that already store segments of other groups.
@@ -156,7 +156,7 @@ impl AddGroupCore {
             |node: &NodeId| layout.groups.iter().flat_map(|group| group.members()).any(|m| m.node == *node);
         Self {
             known_counters: layout.counters,
-            new_segment: NewSegmentParams {
+            new_segment_params: NewSegmentParams {
                 volume: layout.volume,
                 segment_pages: layout.segment_pages,
                 request,
@@ -212,7 +212,7 @@ impl AddGroupCore {
                     (self.round_started_ms, self.responding_segments) = (None, BTreeSet::new());
                     return self.next_step(now_ms);
                 } else if now_ms >= resend_ms {
-                    self.step = AddGroupStep::Wait(now_ms + RESEND_MS);
+                    self.step = AddGroupStep::Wait(now_ms + RESEND_INTERVAL_MS);
                     return AddGroupStep::Send(self.round_requests(&membership));
                 }
             }
@@ -268,13 +268,13 @@ impl AddGroupCore {
     /// Handles a segment's response.
     pub fn on_message(&mut self, message: &Message) {
         let (from, request, epoch) = match (self.round, message) {
-            (RequestRound::Create | RequestRound::Confirm, Message::Status(m)) => {
+            (RequestRound::Create | RequestRound::ConfirmEpoch, Message::Status(m)) => {
                 (m.from, m.request, m.volume_epoch)
             }
             (RequestRound::Activate, Message::HistoryWritten(m)) => (m.from, m.request, m.volume_epoch),
             _ => return,
         };
-        if request != self.new_segment.request
+        if request != self.new_segment_params.request
             || from.pg != self.target_group()
             || !matches!(self.step, AddGroupStep::Wait(_))
         {
@@ -287,12 +287,12 @@ impl AddGroupCore {
     }
 
     fn target_group(&self) -> PgId {
-        PgId::new(if self.round == RequestRound::Confirm { 0 } else { self.known_counters.group_count })
+        PgId::new(if self.round == RequestRound::ConfirmEpoch { 0 } else { self.known_counters.group_count })
     }
 
     fn round_requests(&self, new_group: &Arc<Membership>) -> Vec<(NodeId, Message)> {
         let (NewSegmentParams { volume, segment_pages, request }, volume_epoch) =
-            (self.new_segment, self.known_counters.volume_epoch);
+            (self.new_segment_params, self.known_counters.volume_epoch);
         let question = |to| match self.round {
             RequestRound::Create => {
                 let history = match self.first_group {
@@ -310,10 +310,13 @@ impl AddGroupCore {
                 volume_epoch,
                 history: Arc::clone(&self.history),
             }),
-            RequestRound::Confirm => Message::StatusRequest(StatusRequest { to, request }),
+            RequestRound::ConfirmEpoch => Message::StatusRequest(StatusRequest { to, request }),
         };
-        let asked =
-            self.first_group.as_ref().filter(|_| self.round == RequestRound::Confirm).unwrap_or(new_group);
+        let asked = self
+            .first_group
+            .as_ref()
+            .filter(|_| self.round == RequestRound::ConfirmEpoch)
+            .unwrap_or(new_group);
         let silent =
             asked.members().iter().filter(|member| !self.responding_segments.contains(&member.segment));
         silent.map(|m| (m.node, question(Address { pg: self.target_group(), segment: m.segment }))).collect()
@@ -339,12 +342,12 @@ impl AddGroupCore {
             (RequestRound::Create, Some(_)) if is_complete || has_quorum && is_late => {
                 (RequestRound::Activate, ask)
             }
-            (RequestRound::Activate, _) if has_quorum => (RequestRound::Confirm, ask),
-            (RequestRound::Confirm, Some(first))
+            (RequestRound::Activate, _) if has_quorum => (RequestRound::ConfirmEpoch, ask),
+            (RequestRound::ConfirmEpoch, Some(first))
                 if first.write_quorum().is_satisfied(has_answered)
                     || self.bugs.has(InjectedBug::AddGroupSkipsEpochCheck) =>
             {
-                (RequestRound::Confirm, AddGroupStep::ReadGroup)
+                (RequestRound::ConfirmEpoch, AddGroupStep::ReadGroup)
             }
             // Unused nodes cannot substitute for unresponsive ones in the quorum. Place the group on group 0's nodes,
             // and rebalance later.
@@ -359,7 +362,7 @@ impl AddGroupCore {
                 self.membership = None;
                 (RequestRound::Create, AddGroupStep::ReadVolume)
             }
-            (round, _) if waited_ms >= ROUND_TIMEOUT_MS => {
+            (round, _) if waited_ms >= REQUEST_ROUND_TIMEOUT_MS => {
                 (round, AddGroupStep::Done(Err(AddGroupError::TooFewNodes)))
             }
             _ => return false,

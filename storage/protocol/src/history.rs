@@ -50,7 +50,7 @@ pub enum HistoryError {
     NotAnExtension,
     /// There are more than `MAX_TRUNCATED_RANGES` ranges.
     #[error("the history lists too many truncated LSN ranges")]
-    TooLong,
+    TooManyRanges,
 }
 
 impl TruncationHistory {
@@ -68,7 +68,7 @@ impl TruncationHistory {
         ranges: Vec<TruncatedRange>,
     ) -> Result<TruncationHistory, HistoryError> {
         if ranges.len() > MAX_TRUNCATED_RANGES {
-            return Err(HistoryError::TooLong);
+            return Err(HistoryError::TooManyRanges);
         }
         for (i, range) in ranges.iter().enumerate() {
             if range.start_lsn >= range.end_lsn {

@@ -91,7 +91,7 @@ pub enum InjectedBug {
     /// The writer uses the newest VCL as the VDL, so the VDL can fall inside a mini-transaction.
     VdlIgnoresCpl,
     /// The writer sends nothing to the slower segments as long as the fastest write quorum is connected.
-    TrailingSegmentsSkipped,
+    SlowerSegmentsSkipped,
     /// With several batches in flight, a write quorum of acknowledgements for the first counts for all of them.
     FirstAckCoversAllBatches,
     /// A node that was once slow never gets page reads again.

@@ -31,8 +31,8 @@ struct Extent {
     summary: Arc<BatchSummary>,
     /// The LSN of the extent's last record that is not truncated. It is lower than the last LSN in `summary` if a
     /// recovery has truncated the rest.
-    last: Lsn,
-    token: PersistToken,
+    last_lsn: Lsn,
+    persist_token: PersistToken,
     epoch: VolumeEpoch,
     is_persisted: bool,
 }
@@ -41,7 +41,7 @@ struct Extent {
 #[derive(Clone, Debug)]
 struct LinkedBatch {
     summary: Arc<BatchSummary>,
-    last: Lsn,
+    last_lsn: Lsn,
 }
 
 /// The LSNs of the records that a segment has: the gapless chain up to SCL, and the extents of records that wait above
@@ -94,23 +94,23 @@ impl RecordLinks {
     }
 
     #[inline]
-    pub(crate) fn has_capacity(&self) -> bool {
+    pub(crate) fn has_room_for_extent(&self) -> bool {
         self.waiting_extents.len() < MAX_WAITING_EXTENTS
     }
 
     /// Enforces the limit on extents (runs of records) that wait above a gap. `parts` holds the new parts of a batch,
     /// and those that exceed the limit are removed. Returns whether the batch is accepted. The part that directly
     /// follows SCL is always accepted, because only that part can close the gap.
-    pub(crate) fn retain_within_capacity(&self, parts: &mut Vec<RecordBatch>) -> bool {
-        parts.retain(|part| self.has_capacity() || part.summary().prev_pg_lsn() == self.scl);
-        self.has_capacity() || !parts.is_empty()
+    pub(crate) fn drop_parts_over_limit(&self, parts: &mut Vec<RecordBatch>) -> bool {
+        parts.retain(|part| self.has_room_for_extent() || part.summary().prev_pg_lsn() == self.scl);
+        self.has_room_for_extent() || !parts.is_empty()
     }
 
     /// Whether a batch lies entirely above the newest record, with or without a gap, so that all of it is new. This is
     /// the common case.
     #[inline]
     pub(crate) fn is_extended_by(&self, summary: &BatchSummary) -> bool {
-        summary.first() > self.highest_lsn && summary.prev_pg_lsn() >= self.highest_lsn
+        summary.first_lsn() > self.highest_lsn && summary.prev_pg_lsn() >= self.highest_lsn
     }
 
     /// Collects the parts of a batch that the segment does not have yet, in ascending order.
@@ -120,7 +120,7 @@ impl RecordLinks {
         parts: &mut Vec<RecordBatch>,
     ) -> Result<(), ChainConflict> {
         let summary = batch.summary();
-        if summary.first() > self.highest_lsn {
+        if summary.first_lsn() > self.highest_lsn {
             if !self.is_extended_by(summary) {
                 return Err(ChainConflict);
             }
@@ -129,9 +129,9 @@ impl RecordLinks {
         }
         let mut lower = self.scl;
         for extent in &self.waiting_extents {
-            let before = extent.summary.first().checked_sub(1).unwrap_or(Lsn::ZERO);
+            let before = extent.summary.first_lsn().checked_sub(1).unwrap_or(Lsn::ZERO);
             self.collect_new_part_in_range(batch, lower, before, extent.summary.prev_pg_lsn(), parts)?;
-            lower = extent.last;
+            lower = extent.last_lsn;
         }
         self.collect_new_part_in_range(batch, lower, Lsn::MAX, Lsn::MAX, parts)
     }
@@ -147,11 +147,11 @@ impl RecordLinks {
         next_prev: Lsn,
         parts: &mut Vec<RecordBatch>,
     ) -> Result<(), ChainConflict> {
-        if batch.summary().last() <= lower || batch.summary().first() > upto {
+        if batch.summary().last_lsn() <= lower || batch.summary().first_lsn() > upto {
             return Ok(());
         }
         let Some(part) = batch.slice(lower, upto) else { return Ok(()) };
-        if part.summary().prev_pg_lsn() < lower || part.summary().last() > next_prev {
+        if part.summary().prev_pg_lsn() < lower || part.summary().last_lsn() > next_prev {
             return Err(ChainConflict);
         }
         parts.push(part);
@@ -160,14 +160,24 @@ impl RecordLinks {
 
     /// Adds an extent of new records, as returned by `collect_new_parts`.
     #[inline(always)]
-    pub(crate) fn insert(&mut self, summary: &Arc<BatchSummary>, token: PersistToken, epoch: VolumeEpoch) {
-        let extent =
-            Extent { summary: Arc::clone(summary), last: summary.last(), token, epoch, is_persisted: false };
-        if summary.first() > self.highest_lsn {
-            self.highest_lsn = extent.last;
+    pub(crate) fn insert(
+        &mut self,
+        summary: &Arc<BatchSummary>,
+        persist_token: PersistToken,
+        epoch: VolumeEpoch,
+    ) {
+        let extent = Extent {
+            summary: Arc::clone(summary),
+            last_lsn: summary.last_lsn(),
+            persist_token,
+            epoch,
+            is_persisted: false,
+        };
+        if summary.first_lsn() > self.highest_lsn {
+            self.highest_lsn = extent.last_lsn;
             self.waiting_extents.push_back(extent);
         } else {
-            let at = self.waiting_extents.partition_point(|e| e.summary.first() < summary.first());
+            let at = self.waiting_extents.partition_point(|e| e.summary.first_lsn() < summary.first_lsn());
             self.waiting_extents.insert(at, extent);
         }
     }
@@ -181,10 +191,10 @@ impl RecordLinks {
     }
 
     /// Removes the records of a persist request that has been invalidated. Returns whether they were still present.
-    pub(crate) fn discard(&mut self, token: PersistToken, first: Lsn) -> bool {
+    pub(crate) fn discard_persist_request(&mut self, token: PersistToken, first: Lsn) -> bool {
         let Some(at) = self.find_extent(token, first) else { return false };
         self.waiting_extents.remove(at);
-        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last);
+        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last_lsn);
         true
     }
 
@@ -193,17 +203,17 @@ impl RecordLinks {
     pub(crate) fn drop_waiting_extents(&mut self) -> bool {
         let before = self.waiting_extents.len();
         self.waiting_extents.retain(|extent| !extent.is_persisted);
-        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last);
+        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last_lsn);
         self.waiting_extents.len() < before
     }
 
     #[inline]
     fn find_extent(&self, token: PersistToken, first: Lsn) -> Option<usize> {
-        let at = match self.waiting_extents.front()?.summary.first() < first {
-            true => self.waiting_extents.partition_point(|e| e.summary.first() < first),
+        let at = match self.waiting_extents.front()?.summary.first_lsn() < first {
+            true => self.waiting_extents.partition_point(|e| e.summary.first_lsn() < first),
             false => 0,
         };
-        self.waiting_extents.get(at).filter(|e| e.token == token).map(|_| at)
+        self.waiting_extents.get(at).filter(|e| e.persist_token == token).map(|_| at)
     }
 
     /// Advances SCL over every durable extent (run of received records) that follows SCL without a gap. Returns whether
@@ -217,8 +227,8 @@ impl RecordLinks {
                 break;
             }
             let Some(extent) = self.waiting_extents.pop_front() else { break };
-            self.scl = extent.last;
-            self.chain.push_back(LinkedBatch { summary: extent.summary, last: extent.last });
+            self.scl = extent.last_lsn;
+            self.chain.push_back(LinkedBatch { summary: extent.summary, last_lsn: extent.last_lsn });
         }
         self.trim_chain();
         self.scl > before
@@ -235,9 +245,9 @@ impl RecordLinks {
     #[inline]
     fn trim_chain(&mut self) {
         while let Some(front) = self.chain.front() {
-            let below = front.summary.last_at_or_below(self.tracked_above_lsn.min(front.last));
+            let below = front.summary.last_at_or_below(self.tracked_above_lsn.min(front.last_lsn));
             self.chain_base = self.chain_base.max(below.unwrap_or(Lsn::ZERO));
-            if front.last > self.tracked_above_lsn {
+            if front.last_lsn > self.tracked_above_lsn {
                 break;
             }
             self.chain.pop_front();
@@ -249,9 +259,9 @@ impl RecordLinks {
         let (mut runs, mut cpls): (Vec<LsnRun>, Vec<Lsn>) = (Vec::new(), Vec::new());
         for part in &self.chain {
             for run in part.summary.runs() {
-                push_run(&mut runs, *run, self.tracked_above_lsn, part.last);
+                push_run(&mut runs, *run, self.tracked_above_lsn, part.last_lsn);
             }
-            let inside = |lsn: &&Lsn| **lsn > self.tracked_above_lsn && **lsn <= part.last;
+            let inside = |lsn: &&Lsn| **lsn > self.tracked_above_lsn && **lsn <= part.last_lsn;
             cpls.extend(part.summary.cpls().iter().filter(inside));
         }
         (runs, cpls)
@@ -267,7 +277,7 @@ impl RecordLinks {
             self.chain_base = tail;
             self.chain.clear();
             self.waiting_extents.retain(|e| e.summary.prev_pg_lsn() >= tail);
-            self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last);
+            self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last_lsn);
             self.advance_scl(false);
         }
         self.trim_chain();
@@ -288,28 +298,28 @@ impl RecordLinks {
         self.tracked_above_lsn = history.clamp_to_untruncated(self.tracked_above_lsn);
         self.truncate_chain(history);
         for extent in &mut self.waiting_extents {
-            let last = last_untruncated_record(&extent.summary, extent.last, history);
-            extent.last = last.unwrap_or(Lsn::ZERO);
+            let last = last_untruncated_record(&extent.summary, extent.last_lsn, history);
+            extent.last_lsn = last.unwrap_or(Lsn::ZERO);
         }
-        self.waiting_extents.retain(|e| e.last > Lsn::ZERO);
-        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last);
+        self.waiting_extents.retain(|e| e.last_lsn > Lsn::ZERO);
+        self.highest_lsn = self.waiting_extents.back().map_or(self.scl, |e| e.last_lsn);
         self.advance_scl(false);
     }
 
     fn truncate_chain(&mut self, history: &TruncationHistory) {
         for at in 0..self.chain.len() {
             let part = &self.chain[at];
-            let live = last_untruncated_record(&part.summary, part.last, history);
-            if live == Some(part.last) {
+            let live = last_untruncated_record(&part.summary, part.last_lsn, history);
+            if live == Some(part.last_lsn) {
                 continue;
             }
             // Everything linked after a truncated record is truncated too, because a live record never follows a
             // truncated one.
             self.chain.truncate(at + usize::from(live.is_some()));
             if let (Some(last), Some(part)) = (live, self.chain.back_mut()) {
-                part.last = last;
+                part.last_lsn = last;
             }
-            self.scl = self.chain.back().map_or(self.chain_base, |p| p.last);
+            self.scl = self.chain.back().map_or(self.chain_base, |p| p.last_lsn);
             return;
         }
     }
@@ -320,23 +330,23 @@ impl RecordLinks {
         assert!(self.scl <= self.highest_lsn, "SCL {} is above all received {}", self.scl, self.highest_lsn);
         assert!(self.chain_base <= self.scl, "chain base {} is above SCL {}", self.chain_base, self.scl);
         if let Some(front) = self.waiting_extents.front() {
-            assert!(front.summary.first() > self.scl, "a waiting extent lies below SCL {}", self.scl);
+            assert!(front.summary.first_lsn() > self.scl, "a waiting extent lies below SCL {}", self.scl);
         }
         if let Some(back) = self.chain.back() {
-            assert!(back.last == self.scl, "the chain ends at {} and SCL is {}", back.last, self.scl);
+            assert!(back.last_lsn == self.scl, "the chain ends at {} and SCL is {}", back.last_lsn, self.scl);
         }
     }
 
     /// The first LSN, the last LSN and the epoch at receipt of each extent (run of records) that waits above a gap. For
     /// traces.
     pub(crate) fn waiting_extent_info(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
-        self.waiting_extents.iter().map(|e| (e.summary.first(), e.last, e.epoch))
+        self.waiting_extents.iter().map(|e| (e.summary.first_lsn(), e.last_lsn, e.epoch))
     }
 }
 
 /// The LSN of the batch's last record that is at or below `last` and precedes the first truncated record.
 fn last_untruncated_record(summary: &BatchSummary, last: Lsn, history: &TruncationHistory) -> Option<Lsn> {
-    match history.first_truncated_lsn(summary.first(), last) {
+    match history.first_truncated_lsn(summary.first_lsn(), last) {
         None => Some(last),
         Some(voided) => summary.last_at_or_below(voided.checked_sub(1)?),
     }

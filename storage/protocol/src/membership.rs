@@ -125,7 +125,7 @@ struct Change {
 #[derive(Debug)]
 pub struct MembershipCore {
     epoch: VolumeEpoch,
-    new_segment: NewSegmentParams,
+    new_segment_params: NewSegmentParams,
     timeout_ms: u64,
     /// The timeout for creating a segment. It doubles whenever a creation succeeds after it had already timed out
     /// (README, rule 30).
@@ -137,7 +137,7 @@ pub struct MembershipCore {
     node_pool: Option<NodePool>,
     unreachable_since_ms: BTreeMap<NodeId, u64>,
     /// When each node last failed to create a segment.
-    failed_at_ms: BTreeMap<NodeId, u64>,
+    creation_failed_at_ms: BTreeMap<NodeId, u64>,
     lost_segments: BTreeSet<Address>,
     /// Segments that were considered lost but have responded since the last tick.
     reappeared_segments: Vec<Address>,
@@ -167,17 +167,17 @@ pub struct MembershipCore {
 impl MembershipCore {
     /// Creates the state machine for the writer that has acquired `epoch`. Its clock starts at zero. The node of a new
     /// segment may be unresponsive for `timeout_ms` before another is chosen.
-    pub fn new(epoch: VolumeEpoch, new_segment: NewSegmentParams, timeout_ms: u64) -> Self {
+    pub fn new(epoch: VolumeEpoch, new_segment_params: NewSegmentParams, timeout_ms: u64) -> Self {
         Self {
             epoch,
-            new_segment,
+            new_segment_params,
             timeout_ms,
             creation_timeout_ms: timeout_ms,
             timed_out_creations: BTreeMap::new(),
             now_ms: 0,
             node_pool: None,
             unreachable_since_ms: BTreeMap::new(),
-            failed_at_ms: BTreeMap::new(),
+            creation_failed_at_ms: BTreeMap::new(),
             lost_segments: BTreeSet::new(),
             reappeared_segments: Vec::new(),
             reported_epochs: BTreeMap::new(),
@@ -381,7 +381,8 @@ impl MembershipCore {
     ) {
         let Some(first) = self.take_segment_ids(1) else { return };
         let joining = Member { segment: SegmentId::new(first), node, ..leaving };
-        let Ok(core) = ReplacementCore::begin(writer, pg, leaving.segment, joining, self.new_segment) else {
+        let Ok(core) = ReplacementCore::begin(writer, pg, leaving.segment, joining, self.new_segment_params)
+        else {
             return;
         };
         let swaps = alloc::vec![(leaving.segment, Member { join_lsn: core.join_lsn(), ..joining })];
@@ -417,7 +418,7 @@ impl MembershipCore {
         let is_lost = change.step != ChangeStep::Creating && self.is_lost(pg, &joining);
         let is_drained = change.step == ChangeStep::CatchingUp && self.is_drained(joining.node);
         if is_late || is_lost || is_drained || self.has_been_unreachable(joining.node, self.timeout_ms) {
-            self.failed_at_ms.insert(joining.node, self.now_ms);
+            self.creation_failed_at_ms.insert(joining.node, self.now_ms);
             core.abandon();
         }
         let is_back = |old: Member| self.reason_to_leave(pg, &old).is_none() && writer.has_joined(pg, &old);
@@ -430,7 +431,7 @@ impl MembershipCore {
                 ChangeStep::Creating
             }
             Ok(ReplacementState::Publish(next)) => {
-                self.publish_once(pg, change, next);
+                self.start_publishing(pg, change, next);
                 ChangeStep::Publishing
             }
             Ok(ReplacementState::Install(next)) => {
@@ -466,9 +467,9 @@ impl MembershipCore {
 
     fn finish_change(&mut self, pg: PgId, membership: Arc<Membership>) {
         let has_left = |address: &Address| membership.member(address.segment).is_none();
-        self.lost_segments.extract_if(Address::group_range(pg), has_left).for_each(drop);
+        self.lost_segments.extract_if(Address::all_in_group(pg), has_left).for_each(drop);
         self.reported_epochs
-            .extract_if(Address::group_range(pg), |address, _| has_left(address))
+            .extract_if(Address::all_in_group(pg), |address, _| has_left(address))
             .for_each(drop);
         self.outputs.push_back(MembershipOutput::ChangeFinished(pg, membership));
     }

@@ -28,7 +28,7 @@ pub struct Address {
 
 impl Address {
     /// The range of all addresses in a group.
-    pub fn group_range(pg: PgId) -> core::ops::RangeInclusive<Self> {
+    pub fn all_in_group(pg: PgId) -> core::ops::RangeInclusive<Self> {
         Self { pg, segment: SegmentId::new(0) }..=Self { pg, segment: SegmentId::new(u64::MAX) }
     }
 }

@@ -152,7 +152,7 @@ pub enum OwnershipStep {
     WriteClaim(ArchiveClaim),
     /// Read the owner records of all archive folders, and call [`OwnershipCore::on_folders`].
     SearchFolders,
-    /// Read the owner record of the archive folder with this ID, and call [`OwnershipCore::on_record`].
+    /// Read the owner record of the archive folder with this ID, and call [`OwnershipCore::on_owner_record`].
     ReadOwnerRecord(u64),
     /// Write the owner record of the archive folder with this ID, and call [`OwnershipCore::on_record_written`].
     WriteOwnerRecord(u64, OwnerRecord),
@@ -225,7 +225,7 @@ impl OwnershipCore {
     }
 
     /// Supplies the owner record that was read from a folder.
-    pub fn on_record(&mut self, folder: u64, record: OwnerRecord) {
+    pub fn on_owner_record(&mut self, folder: u64, record: OwnerRecord) {
         (self.owner_record, self.listing) = (Some((folder, record)), None);
     }
 
@@ -245,7 +245,7 @@ impl OwnershipCore {
     /// Whether an uploaded object counts as archived. This depends on the folder's owner record, and on whether the
     /// object store still has the previously uploaded object. That object is missing if the store was rolled back. The
     /// caller must check both after the upload.
-    pub fn confirms_upload(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
+    pub fn is_upload_archived(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
         record.owner == Some(self.writer)
             && (record.sealing_writer_id.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
             && (has_previous_object || self.bugs.has(InjectedBug::ArchiveRollbackIgnored))
@@ -407,7 +407,7 @@ mod tests {
                 epoch: VolumeEpoch::new(2),
                 ..ArchiveClaim::default()
             }));
-            core.on_record(1, OwnerRecord::default());
+            core.on_owner_record(1, OwnerRecord::default());
             core.on_listing(FolderListing {
                 newest_epoch: Some(VolumeEpoch::new(newest_epoch)),
                 end_lsn: Lsn::new(9),

@@ -11,13 +11,13 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 const LATENCY_SAMPLES: usize = 32;
 /// The number of recent samples whose minimum is taken as a node's latency. One slow response is thus ignored, but one
 /// fast response counts.
-const RECENT_SAMPLES: usize = 3;
+const RECENT_LATENCY_SAMPLES: usize = 3;
 /// The longest queue, in pages, at which a response time still measures the node's latency. With a longer queue it
 /// measures throughput.
 const SHORT_QUEUE_PAGES: u64 = 16;
 /// How long a read request may stay without a response before it is considered lost. It is then counted as a response
 /// with this latency.
-const LOST_AFTER_US: u64 = 2_000_000;
+const REQUEST_LOST_AFTER_US: u64 = 2_000_000;
 /// One read in this many is duplicated to the least recently used node, to measure that node's latency.
 const READS_PER_PROBE: u64 = 128;
 /// One read in this many is also sent to a node that was recently much faster than the chosen node, to check whether
@@ -49,7 +49,7 @@ struct NodeStats {
 struct OutstandingRead {
     node: NodeId,
     sent_at_us: u64,
-    pages: u64,
+    page_count: u64,
     /// The number of pages queued at the node when this request was sent, including the request's own pages.
     queued_pages: u64,
 }
@@ -104,7 +104,7 @@ impl ReadBalancer {
             return None;
         }
         let node = |at: usize| self.nodes.get(&node_of(candidates.get(at)?));
-        let chosen_us = node(0)?.min_latency_us(RECENT_SAMPLES);
+        let chosen_us = node(0)?.min_latency_us(RECENT_LATENCY_SAMPLES);
         let is_due = |other: &NodeStats| {
             self.read_count.is_multiple_of(READS_PER_PROBE)
                 || other.queued_pages == 0 && is_much_slower(chosen_us, other.min_latency_us(LATENCY_SAMPLES))
@@ -115,28 +115,29 @@ impl ReadBalancer {
     }
 
     /// Records a request. Request IDs must be ascending. Returns how long to wait before hedging to another node.
-    pub fn on_request(&mut self, request: RequestId, node: NodeId, pages: u64, now_us: u64) -> u64 {
+    pub fn on_request(&mut self, request: RequestId, node: NodeId, page_count: u64, now_us: u64) -> u64 {
         /// A read is hedged to another node after the usual latency, plus this many times the time that the pages
         /// queued ahead of it normally take.
         const QUEUE_TIME_FACTOR: u64 = 8;
         /// The minimum time to allow for each page in a node's queue, which is about the duration of one disk read.
-        const DISK_PAGE_US: u64 = 100;
+        const MIN_US_PER_QUEUED_PAGE: u64 = 100;
 
         while let Some((&oldest, sent)) = self.requests.first_key_value()
-            && sent.sent_at_us + LOST_AFTER_US < now_us
+            && sent.sent_at_us + REQUEST_LOST_AFTER_US < now_us
         {
-            self.on_response(oldest, sent.sent_at_us + LOST_AFTER_US);
+            self.on_response(oldest, sent.sent_at_us + REQUEST_LOST_AFTER_US);
         }
         let asked = self.nodes.entry(node).or_default();
         if asked.queued_pages == 0 {
             asked.waiting_since_us = now_us;
         }
-        (asked.queued_pages, asked.last_request_us) = (asked.queued_pages + pages, now_us);
+        (asked.queued_pages, asked.last_request_us) = (asked.queued_pages + page_count, now_us);
         self.requests.insert(
             request,
-            OutstandingRead { node, sent_at_us: now_us, pages, queued_pages: asked.queued_pages },
+            OutstandingRead { node, sent_at_us: now_us, page_count, queued_pages: asked.queued_pages },
         );
-        asked.p95_us() + (asked.queued_pages - 1) * asked.us_per_page.max(DISK_PAGE_US) * QUEUE_TIME_FACTOR
+        asked.p95_us()
+            + (asked.queued_pages - 1) * asked.us_per_page.max(MIN_US_PER_QUEUED_PAGE) * QUEUE_TIME_FACTOR
     }
 
     /// Records a response with pages. Call this even if another node responded first.
@@ -147,7 +148,8 @@ impl ReadBalancer {
             node.latencies_us.truncate(LATENCY_SAMPLES - 1);
             node.latencies_us.push_front(taken_us);
         } else {
-            let page_us = taken_us.saturating_sub(node.min_latency_us(RECENT_SAMPLES)) / request.queued_pages;
+            let page_us =
+                taken_us.saturating_sub(node.min_latency_us(RECENT_LATENCY_SAMPLES)) / request.queued_pages;
             node.us_per_page = (node.us_per_page * 3 + page_us) / 4;
         }
     }
@@ -164,7 +166,7 @@ impl ReadBalancer {
     ) -> Option<(OutstandingRead, &mut NodeStats)> {
         let request = self.requests.remove(&request)?;
         let node = self.nodes.get_mut(&request.node)?;
-        (node.queued_pages, node.waiting_since_us) = (node.queued_pages - request.pages, now_us);
+        (node.queued_pages, node.waiting_since_us) = (node.queued_pages - request.page_count, now_us);
         Some((request, node))
     }
 
@@ -173,6 +175,6 @@ impl ReadBalancer {
         let queued_pages = if self.bugs.has(InjectedBug::ReadQueueIgnored) { 0 } else { node.queued_pages };
         let silent_us = if queued_pages > 0 { now_us.saturating_sub(node.waiting_since_us) } else { 0 };
         let backlog_us = queued_pages.saturating_sub(SHORT_QUEUE_PAGES) * node.us_per_page;
-        node.min_latency_us(RECENT_SAMPLES).max(silent_us) + backlog_us
+        node.min_latency_us(RECENT_LATENCY_SAMPLES).max(silent_us) + backlog_us
     }
 }

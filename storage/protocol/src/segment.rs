@@ -32,7 +32,7 @@ enum Health {
 struct UnflushedWrite {
     token: PersistToken,
     /// The LSN of the first record, or zero if the request only persists the VDL and read floor.
-    first: Lsn,
+    first_lsn: Lsn,
     positions: LogPositions,
     from: SenderId,
 }
@@ -69,10 +69,10 @@ pub struct SegmentCore {
     next_control_token: u64,
     /// The first seal request that carried the newest epoch. It identifies the recovery to which the segment promised
     /// that epoch (`storage/protocol/README.md`, rule 25). It is lost on restart.
-    first_seal: Option<Seal>,
-    links: RecordLinks,
+    first_seal_of_epoch: Option<Seal>,
+    record_links: RecordLinks,
     unflushed_writes: VecDeque<UnflushedWrite>,
-    next_token: u64,
+    next_persist_token: u64,
     /// The newest VDL and read floor that the segment has received.
     received_positions: LogPositions,
     /// The newest VDL and read floor that the segment has persisted.
@@ -110,10 +110,10 @@ impl SegmentCore {
             newest_control: control,
             unflushed_control: VecDeque::new(),
             next_control_token: 1,
-            first_seal: None,
-            links: RecordLinks::starting_at(point.complete_lsn, point.persisted_vdl),
+            first_seal_of_epoch: None,
+            record_links: RecordLinks::starting_at(point.complete_lsn, point.persisted_vdl),
             unflushed_writes: VecDeque::new(),
-            next_token: 1,
+            next_persist_token: 1,
             received_positions: positions,
             persisted_positions: positions,
             // The group has no record between `linked` and the persisted VDL, so this loses nothing.
@@ -146,22 +146,24 @@ impl SegmentCore {
         let mut taken = Vec::new();
         if let Some(batch) = batch {
             let history = Arc::clone(&self.durable_control.history);
-            let voided = history.first_truncated_lsn(batch.summary().first(), batch.summary().last());
+            let voided = history.first_truncated_lsn(batch.summary().first_lsn(), batch.summary().last_lsn());
             let live = match voided.map(|lsn| lsn.checked_sub(1)) {
                 None => Some(batch.clone()),
                 Some(Some(upto)) => batch.slice(Lsn::ZERO, upto),
                 Some(None) => None,
             };
             if let Some(live) = live {
-                self.links.collect_new_parts(&live, &mut taken).map_err(|_| RejectReason::BadRecords)?;
+                self.record_links
+                    .collect_new_parts(&live, &mut taken)
+                    .map_err(|_| RejectReason::BadRecords)?;
             }
         }
         for part in &taken {
-            let token = self.allocate_token();
-            self.links.insert(part.summary(), token, positions.volume_epoch);
-            self.links.mark_persisted(token, part.summary().first());
+            let token = self.allocate_persist_token();
+            self.record_links.insert(part.summary(), token, positions.volume_epoch);
+            self.record_links.mark_persisted(token, part.summary().first_lsn());
         }
-        self.links.advance_scl(false);
+        self.record_links.advance_scl(false);
         self.update_persisted_positions(positions);
         self.received_positions = self.persisted_positions;
         self.check_order();
@@ -241,7 +243,7 @@ impl SegmentCore {
         }
         let Some(batch) = &append.batch else { return Ok(()) };
         // A writer only allocates LSNs above every truncated range.
-        if batch.summary().first() <= self.durable_control.history.end_lsn() {
+        if batch.summary().first_lsn() <= self.durable_control.history.end_lsn() {
             return Err(RejectReason::BadRecords);
         }
         Ok(())
@@ -294,7 +296,7 @@ impl SegmentCore {
     /// truncated LSN on would be cut off.
     fn accept_gap_fill(&mut self, from: SenderId, batch: &RecordBatch) {
         let history = Arc::clone(&self.durable_control.history);
-        if !history.truncates_any(batch.summary().first(), batch.summary().last()) {
+        if !history.truncates_any(batch.summary().first_lsn(), batch.summary().last_lsn()) {
             return self.accept_batch(from, batch.clone());
         }
         let ranges = history.ranges();
@@ -360,8 +362,8 @@ impl SegmentCore {
         if batch.summary().pg() != self.durable_control.address.pg {
             return self.reject(from, RequestId::new(0), RejectReason::BadRecords);
         }
-        if self.links.is_extended_by(batch.summary()) && self.links.has_capacity() {
-            return self.persist_part(from, batch);
+        if self.record_links.is_extended_by(batch.summary()) && self.record_links.has_room_for_extent() {
+            return self.persist_batch_part(from, batch);
         }
         self.accept_missing_parts(from, &batch);
     }
@@ -369,16 +371,16 @@ impl SegmentCore {
     #[cold]
     fn accept_missing_parts(&mut self, from: SenderId, batch: &RecordBatch) {
         let mut parts = Vec::new();
-        if self.links.collect_new_parts(batch, &mut parts).is_err() {
+        if self.record_links.collect_new_parts(batch, &mut parts).is_err() {
             self.reject(from, RequestId::new(0), RejectReason::BadRecords);
-        } else if !self.links.retain_within_capacity(&mut parts) {
+        } else if !self.record_links.drop_parts_over_limit(&mut parts) {
             self.reject(from, RequestId::new(0), RejectReason::TooManyGaps);
         } else if parts.is_empty() {
             // The segment has all these records. Acknowledge again, in case the earlier acknowledgement was lost.
             self.send_ack(from);
         } else {
             for part in parts {
-                self.persist_part(from, part);
+                self.persist_batch_part(from, part);
             }
         }
     }
@@ -394,7 +396,7 @@ impl SegmentCore {
             return;
         }
         for intent in &self.unflushed_writes {
-            if self.links.discard(intent.token, intent.first) {
+            if self.record_links.discard_persist_request(intent.token, intent.first_lsn) {
                 self.outputs.push_back(CompactOutput::Other(
                     SegmentOutput::DiscardRecords { token: intent.token }.into(),
                 ));
@@ -422,7 +424,7 @@ impl SegmentCore {
     /// relies on them.
     pub fn drop_records_above_gap(&mut self) -> bool {
         self.rejects_gaps = true;
-        let had_any = self.links.drop_waiting_extents();
+        let had_any = self.record_links.drop_waiting_extents();
         self.check_order();
         had_any
     }
@@ -433,7 +435,7 @@ impl SegmentCore {
     }
 
     fn leaves_disallowed_gap(&self, batch: &RecordBatch) -> bool {
-        self.rejects_gaps && batch.summary().prev_pg_lsn() > self.links.highest_lsn()
+        self.rejects_gaps && batch.summary().prev_pg_lsn() > self.record_links.highest_lsn()
     }
 
     /// Reports that the durable page images now include every record up to `upto`, an LSN that no recovery can
@@ -448,8 +450,8 @@ impl SegmentCore {
             self.received_positions.vdl = self.received_positions.vdl.max(upto);
             self.received_positions.pg_tail = self.received_positions.pg_tail.max(upto);
         }
-        if upto > self.links.scl() {
-            self.links.skip_to_lsn(upto, self.persisted_positions.vdl);
+        if upto > self.record_links.scl() {
+            self.record_links.skip_to_lsn(upto, self.persisted_positions.vdl);
             self.writer_connection.into_iter().for_each(|writer| self.send_ack(writer));
             self.join_if_caught_up();
         }

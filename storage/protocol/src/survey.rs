@@ -138,7 +138,7 @@ impl LayoutSurveyCore {
     }
 
     /// Creates a layout survey that queries only the last stored group and later ones, for
-    /// [`LayoutSurveyCore::confirms_stored_groups`].
+    /// [`LayoutSurveyCore::is_stored_last_group_confirmed`].
     pub(crate) fn from_last_group(
         request: RequestId,
         nodes: &[(NodeId, Zone)],
@@ -202,13 +202,13 @@ impl LayoutSurveyCore {
         let (groups, count) = self.surveyed_groups()?;
         Some(LayoutSurveyResult {
             is_tentative: self.is_tentative(&groups),
-            layout: self.layout(groups, count),
+            layout: self.build_layout(groups, count),
         })
     }
 
     /// Whether the last group in the metadata store is really the volume's last. `None` until enough nodes have
     /// responded.
-    pub(crate) fn confirms_stored_groups(&self, accepts_tentative: bool) -> Option<bool> {
+    pub(crate) fn is_stored_last_group_confirmed(&self, accepts_tentative: bool) -> Option<bool> {
         let (groups, _) =
             self.surveyed_groups().filter(|(groups, _)| accepts_tentative || !self.is_tentative(groups))?;
         Some(
@@ -248,7 +248,7 @@ impl LayoutSurveyCore {
         is_unusual && self.pending_nodes().next().is_some()
     }
 
-    fn layout(&self, groups: Vec<Arc<Membership>>, count: usize) -> Option<VolumeLayout> {
+    fn build_layout(&self, groups: Vec<Arc<Membership>>, count: usize) -> Option<VolumeLayout> {
         let first_group = groups.first()?;
         let first = self.reported_segments(0).find(|held| first_group.member(held.id).is_some())?;
         let all = || (0..self.responses.len()).flat_map(|pg| self.reported_segments(pg));
@@ -287,7 +287,7 @@ impl LayoutSurveyCore {
             return Some(SurveyedGroup::Absent);
         }
         let has_records = self.reported_segments(pg).any(|held| held.has_records);
-        if !has_records && self.could_be_on_pending_nodes(pg, has_changed) {
+        if !has_records && self.could_be_on_silent_nodes(pg, has_changed) {
             return None;
         }
         let Some(group) = self.newest_membership(pg) else {
@@ -359,7 +359,7 @@ impl LayoutSurveyCore {
     /// all its segments were created, or a write quorum of them on nodes that store other groups
     /// (`storage/protocol/README.md`, rule 26). This checks whether the unresponsive nodes alone could have met that
     /// condition.
-    fn could_be_on_pending_nodes(&self, pg: usize, has_changed: bool) -> bool {
+    fn could_be_on_silent_nodes(&self, pg: usize, has_changed: bool) -> bool {
         let could_hold =
             |copies: CopyCount| self.could_fit_on_pending_nodes(pg, has_changed, copies.copies_per_zone());
         match self.stored_group(0).or_else(|| self.reported_segments(0).next().map(|held| &held.membership)) {

@@ -102,7 +102,7 @@ pub enum Admission {
         /// The reason for the wait.
         cause: ThrottleCause,
         /// The time at which the session must poll again even if nothing has changed, if there is one.
-        until_us: Option<u64>,
+        poll_again_at_us: Option<u64>,
     },
 }
 
@@ -218,12 +218,15 @@ impl Throttle {
         pressure: Option<Pressure>,
     ) -> Admission {
         if let Some(pressure) = pressure.filter(|_| now_us < ticket.earliest_start_us) {
-            return Admission::Wait { cause: pressure.cause, until_us: Some(ticket.earliest_start_us) };
+            return Admission::Wait {
+                cause: pressure.cause,
+                poll_again_at_us: Some(ticket.earliest_start_us),
+            };
         }
         if !ticket.is_bulk_writer {
             return Admission::Granted;
         }
-        let wait = |until_us| Admission::Wait { cause: ThrottleCause::Durability, until_us };
+        let wait = |poll_again_at_us| Admission::Wait { cause: ThrottleCause::Durability, poll_again_at_us };
         let window_bytes = self.window.size_bytes(now_us, self.bugs);
         // Light sessions may fill the window by themselves. Heavy ones then get one portion per round trip.
         let is_full = backlog_bytes > window_bytes && self.window.has_probes();

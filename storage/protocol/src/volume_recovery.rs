@@ -166,8 +166,8 @@ impl RecoveryCore {
     /// waits for reports from all segments. After that, it proceeds with quorums.
     pub fn on_tick(&mut self) {
         self.tick_count += 1;
-        self.survey().into_iter().for_each(|survey| survey.on_tick());
-        self.check_groups();
+        self.layout_survey().into_iter().for_each(|survey| survey.on_tick());
+        self.check_for_unknown_groups();
         self.try_early_reads();
         if self.state == RecoveryState::Sealing {
             self.try_decide();
@@ -265,7 +265,7 @@ impl RecoveryCore {
         candidate.scl = base.and_then(|base| untruncated_scl(report, &base));
         group.reports.reports.push(report.clone());
         if report.from.pg == PgId::new(0) {
-            self.check_groups();
+            self.check_for_unknown_groups();
         }
         self.has_progressed = true;
     }

@@ -135,7 +135,7 @@ pub fn find_time_in_log(stamps: impl IntoIterator<Item = ClockStamp>, time_us: i
         };
         let (below_us, above_us) = (time(at - 1) + slack_us(at - 1), time(at) - slack_us(at));
         divides(at, below_us, above_us)
-            && time_us <= time(at).saturating_sub(corrected_error_us(&readings[at - 1..]))
+            && time_us <= time(at).saturating_sub(estimate_clock_error_us(&readings[at - 1..]))
     };
     let all: Vec<_> =
         (1..readings.len()).filter(|at| time(at - 1) < time_us && time_us <= time(*at)).collect();
@@ -156,7 +156,7 @@ pub fn find_time_in_log(stamps: impl IntoIterator<Item = ClockStamp>, time_us: i
 /// Estimates how much of the first interval in `readings` was clock error rather than real time. The evidence is later
 /// backward steps of the clock. Each such step is taken to correct the most recent downtime or clock jump that was at
 /// least as long as the step.
-fn corrected_error_us(readings: &[(IntervalKind, ClockStamp)]) -> i64 {
+fn estimate_clock_error_us(readings: &[(IntervalKind, ClockStamp)]) -> i64 {
     let unwatched = readings.windows(2).filter(|pair| pair[1].0 != IntervalKind::Steady);
     let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
     let (first_us, mut longest_us, mut sum_us) = (steps_us.next().unwrap_or(0), 0, 0_i64);

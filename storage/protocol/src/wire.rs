@@ -262,7 +262,7 @@ fn write_seal_report(w: &mut Encoder<'_>, m: &SealReport) {
     w.membership(&m.membership);
     w.history(&m.history);
     // LSNs along the chain are close together, so each is written as its distance from the previous one.
-    w.count(m.chain.len());
+    w.list_len(m.chain.len());
     let mut at = Lsn::ZERO;
     for run in &m.chain {
         w.varint(run.first.records_since(at));
@@ -270,7 +270,7 @@ fn write_seal_report(w: &mut Encoder<'_>, m: &SealReport) {
         w.varint(run.last.records_since(run.first));
         at = run.last;
     }
-    w.count(m.cpls.len());
+    w.list_len(m.cpls.len());
     let mut at = Lsn::ZERO;
     for cpl in &m.cpls {
         w.varint(cpl.records_since(at));
@@ -513,7 +513,7 @@ fn read_lsn_delta(r: &mut Decoder<'_>, at: Lsn, field: &'static str) -> Result<L
 }
 
 fn read_chain(r: &mut Decoder<'_>) -> Result<Vec<LsnRun>, DecodeError> {
-    let count = r.count("chain runs", 3)?;
+    let count = r.list_len("chain runs", 3)?;
     let mut chain = Vec::with_capacity(count);
     let mut at = Lsn::ZERO;
     for _ in 0..count {
@@ -531,7 +531,7 @@ fn read_chain(r: &mut Decoder<'_>) -> Result<Vec<LsnRun>, DecodeError> {
 }
 
 fn read_cpls(r: &mut Decoder<'_>) -> Result<Vec<Lsn>, DecodeError> {
-    let count = r.count("consistency points", 1)?;
+    let count = r.list_len("consistency points", 1)?;
     let mut cpls = Vec::with_capacity(count);
     let mut at = Lsn::ZERO;
     for _ in 0..count {

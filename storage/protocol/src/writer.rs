@@ -115,7 +115,7 @@ pub struct AppendBudget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendedMtr {
     /// The LSN of the first record.
-    pub first: Lsn,
+    pub first_lsn: Lsn,
     /// The LSN of the last record, a consistency point. The mini-transaction is durable when VDL reaches it.
     pub cpl: Lsn,
 }
@@ -132,7 +132,7 @@ pub enum WriterEvent {
     /// A newer writer exists. This writer is fenced and never acknowledges anything again.
     Fenced {
         /// The newer writer's epoch.
-        by: VolumeEpoch,
+        newer_epoch: VolumeEpoch,
     },
     /// A segment has a newer membership than the writer's. Read it from the metadata store.
     StaleMembership(Address),
@@ -146,9 +146,9 @@ pub enum WriterEvent {
 /// Consecutive records of one mini-transaction in one protection group.
 #[derive(Clone, Copy, Debug)]
 struct RecordRun {
-    group: u32,
-    first: Lsn,
-    last: Lsn,
+    group_index: u32,
+    first_lsn: Lsn,
+    last_lsn: Lsn,
     bytes: u64,
     ends_mtr: bool,
 }
@@ -172,7 +172,7 @@ pub struct WriterCore {
     groups: Vec<Group>,
     active_groups: Vec<PgId>,
     /// The records above VDL, in LSN order.
-    runs: VecDeque<RecordRun>,
+    runs_above_vdl: VecDeque<RecordRun>,
     /// The number of entries at the front of `runs` that are at or below VCL.
     complete_run_count: usize,
     /// The number of entries at the front of `runs` that are durable: those at or below VCL, up to the last one that
@@ -182,7 +182,7 @@ pub struct WriterCore {
     reserved_records: u64,
     reserved_bytes: u64,
     fenced_by: Option<VolumeEpoch>,
-    next_request: u64,
+    next_request_id: u64,
     bugs: BugInjection,
 }
 
@@ -214,14 +214,14 @@ impl WriterCore {
             groups: groups.collect(),
             active_groups: Vec::new(),
             history: start.history,
-            runs: VecDeque::new(),
+            runs_above_vdl: VecDeque::new(),
             complete_run_count: 0,
             durable_run_count: 0,
             unacked_bytes: 0,
             reserved_records: 0,
             reserved_bytes: 0,
             fenced_by: None,
-            next_request: 1,
+            next_request_id: 1,
             bugs: BugInjection::default(),
         };
         core.check_order();
@@ -284,7 +284,7 @@ impl WriterCore {
         let count = records.len();
         assert!(count > 0, "a mini-transaction has at least one record");
         assert!(count as u64 <= budget.records, "{count} records exceed the budget of {budget:?}");
-        let first = self.next_lsn;
+        let first_lsn = self.next_lsn;
         let mut bytes = 0;
         for (at, record) in records.enumerate() {
             let is_last = at + 1 == count;
@@ -295,7 +295,7 @@ impl WriterCore {
         self.unacked_bytes += bytes;
         self.release(budget);
         self.check_order();
-        AppendedMtr { first, cpl: self.last_lsn }
+        AppendedMtr { first_lsn, cpl: self.last_lsn }
     }
 
     fn append_record(&mut self, record: &NewRecord<'_>, is_last: bool) -> u64 {
@@ -321,30 +321,36 @@ impl WriterCore {
     }
 
     /// Adds the record that was just appended to the newest run of records above VDL, or starts a new run.
-    fn push_run(&mut self, group: u32, bytes: u64, ends_mtr: bool) {
+    fn push_run(&mut self, group_index: u32, bytes: u64, ends_mtr: bool) {
         let lsn = self.last_lsn;
-        match self.runs.back_mut() {
-            Some(run) if run.group == group && !run.ends_mtr => {
-                run.last = lsn;
+        match self.runs_above_vdl.back_mut() {
+            Some(run) if run.group_index == group_index && !run.ends_mtr => {
+                run.last_lsn = lsn;
                 run.bytes += bytes;
                 run.ends_mtr = ends_mtr;
             }
-            _ => self.runs.push_back(RecordRun { group, first: lsn, last: lsn, bytes, ends_mtr }),
+            _ => self.runs_above_vdl.push_back(RecordRun {
+                group_index,
+                first_lsn: lsn,
+                last_lsn: lsn,
+                bytes,
+                ends_mtr,
+            }),
         }
     }
 
     /// Advances VCL and VDL as far as the PGCLs allow. Returns whether VDL changed.
     fn advance_vcl_and_vdl(&mut self) -> bool {
-        while let Some(run) = self.runs.get(self.complete_run_count) {
-            let pgcl = self.groups[run.group as usize].pgcl();
-            if pgcl < run.last {
+        while let Some(run) = self.runs_above_vdl.get(self.complete_run_count) {
+            let pgcl = self.groups[run.group_index as usize].pgcl();
+            if pgcl < run.last_lsn {
                 // Within a run, every LSN is a record of the run's own group.
-                if pgcl >= run.first {
+                if pgcl >= run.first_lsn {
                     self.vcl = self.vcl.max(pgcl);
                 }
                 break;
             }
-            self.vcl = run.last;
+            self.vcl = run.last_lsn;
             self.complete_run_count += 1;
             if run.ends_mtr {
                 self.durable_run_count = self.complete_run_count;
@@ -353,9 +359,9 @@ impl WriterCore {
         let before = self.vdl;
         self.complete_run_count -= self.durable_run_count;
         for _ in 0..core::mem::take(&mut self.durable_run_count) {
-            let Some(run) = self.runs.pop_front() else { break };
-            self.groups[run.group as usize].set_tail_lsn(run.last);
-            self.vdl = run.last;
+            let Some(run) = self.runs_above_vdl.pop_front() else { break };
+            self.groups[run.group_index as usize].set_tail_lsn(run.last_lsn);
+            self.vdl = run.last_lsn;
             self.unacked_bytes -= run.bytes;
         }
         if self.bugs.has(InjectedBug::VdlIgnoresCpl) {
@@ -423,7 +429,7 @@ impl WriterCore {
         }
         // Even an unchanged SCL may advance PGCL, because the quorum may have changed.
         group.update_scl(from.segment, scl);
-        if !group.raise_pgcl(self.bugs) {
+        if !group.try_advance_pgcl(self.bugs) {
             return WriterEvent::Nothing;
         }
         self.on_pgcl_raised(from.pg)
@@ -483,7 +489,7 @@ impl WriterCore {
         };
         let woken = group.on_membership_reported(written.from, written.membership_epoch);
         // A membership change that has just taken effect may have advanced PGCL.
-        group.raise_pgcl(self.bugs);
+        group.try_advance_pgcl(self.bugs);
         if self.advance_vcl_and_vdl() { WriterEvent::VdlAdvanced } else { woken }
     }
 
@@ -494,9 +500,9 @@ impl WriterCore {
         }
     }
 
-    fn fence(&mut self, by: VolumeEpoch) -> WriterEvent {
-        self.fenced_by = Some(self.fenced_by.map_or(by, |known| known.max(by)));
-        WriterEvent::Fenced { by }
+    fn fence(&mut self, newer_epoch: VolumeEpoch) -> WriterEvent {
+        self.fenced_by = Some(self.fenced_by.map_or(newer_epoch, |known| known.max(newer_epoch)));
+        WriterEvent::Fenced { newer_epoch }
     }
 
     /// Adds the next protection group. Its segments must exist durably, and it must be recorded in the metadata store

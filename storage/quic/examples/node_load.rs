@@ -19,7 +19,7 @@ use redoubt_protocol::{LSN_ALLOCATION_LIMIT, NodeId, VolumeId, Zone};
 use redoubt_quic::{AddressDirectory, Identity, MemberName, NodeAddress, NodeServer, QuicTransport, tls};
 
 const NODE: NodeId = NodeId::new(1);
-const CLIENTS: u64 = 8;
+const CLIENT_COUNT: u64 = 8;
 const SEGMENT_PAGES: u64 = 1024;
 const READS_PER_COMMIT: u64 = 8;
 
@@ -37,13 +37,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let seconds = numbers.first().map_or(5, |seconds| *seconds as u64).max(1);
     println!("shards  commits/s  pages/s");
     for shards in numbers.get(1..).filter(|counts| !counts.is_empty()).unwrap_or(&[1, 2]) {
-        let commits = measure(*shards, Duration::from_secs(seconds))? / seconds;
+        let commits = measure_node_load(*shards, Duration::from_secs(seconds))? / seconds;
         println!("{shards:>6} {commits:>10} {:>8}", commits * READS_PER_COMMIT);
     }
     Ok(())
 }
 
-fn measure(executor_count: usize, time: Duration) -> Result<u64, Box<dyn std::error::Error>> {
+fn measure_node_load(executor_count: usize, time: Duration) -> Result<u64, Box<dyn std::error::Error>> {
     let home = tempfile::tempdir()?;
     tls::issue_certificates(home.path(), &[MemberName::Writer, MemberName::Node(NODE)])?;
     let storage = DiskStorage::open(
@@ -57,7 +57,7 @@ fn measure(executor_count: usize, time: Duration) -> Result<u64, Box<dyn std::er
     let plan = ShardsConfig {
         nodes: vec![NODE],
         executor_count,
-        is_pinned: false,
+        pins_threads_to_cores: false,
         options: ShardOptions::default(),
     };
     let shards = Shards::start(
@@ -86,11 +86,11 @@ fn measure(executor_count: usize, time: Duration) -> Result<u64, Box<dyn std::er
         transport.clone(),
         &receiver,
     )?;
-    volume.reserve_pages(PageId::new(CLIENTS * SEGMENT_PAGES - 1))?;
+    volume.reserve_pages(PageId::new(CLIENT_COUNT * SEGMENT_PAGES - 1))?;
     let until = Instant::now() + time;
     let commits = std::thread::scope(|scope| {
         let clients: Vec<_> =
-            (0..CLIENTS).map(|group| scope.spawn(move || run_client(volume, group, until))).collect();
+            (0..CLIENT_COUNT).map(|group| scope.spawn(move || run_client(volume, group, until))).collect();
         clients.into_iter().map(|client| client.join().expect("a client ends")).sum()
     });
     transport.stop();

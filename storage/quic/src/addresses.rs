@@ -58,13 +58,13 @@ pub(crate) struct Resolver {
     /// The nodes with a queued address lookup. Each node is queued at most once. Otherwise, if the metadata store were
     /// slow, repeated lookups for a node that is gone would starve all other lookups.
     queued_nodes: Arc<Mutex<HashSet<NodeId>>>,
-    lookups: mpsc::Sender<NodeId>,
+    lookup_sender: mpsc::Sender<NodeId>,
 }
 
 impl Resolver {
     pub(crate) fn start(addresses: Arc<dyn AddressDirectory>) -> io::Result<Self> {
-        let (lookups, asked) = mpsc::channel();
-        let resolver = Self { cache: Arc::default(), queued_nodes: Arc::default(), lookups };
+        let (lookup_sender, asked) = mpsc::channel();
+        let resolver = Self { cache: Arc::default(), queued_nodes: Arc::default(), lookup_sender };
         let (known, queued) = (Arc::clone(&resolver.cache), Arc::clone(&resolver.queued_nodes));
         std::thread::Builder::new().name("redoubt-resolve".into()).spawn(move || {
             for node in asked {
@@ -80,7 +80,7 @@ impl Resolver {
     /// Returns the node's cached address, and queues a lookup to refresh it.
     pub(crate) fn get_and_refresh(&self, node: NodeId) -> Option<NodeAddress> {
         if self.queued_nodes.lock().insert(node) {
-            let _panic_was_reported = self.lookups.send(node);
+            let _panic_was_reported = self.lookup_sender.send(node);
         }
         self.cache.lock().get(&node).cloned()
     }

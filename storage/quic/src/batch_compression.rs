@@ -95,7 +95,7 @@ fn batch_to_compress(message: &Message) -> Option<&RecordBatch> {
 }
 
 fn cache_key(batch: &RecordBatch) -> (Lsn, Lsn) {
-    (batch.summary().first(), batch.summary().last())
+    (batch.summary().first_lsn(), batch.summary().last_lsn())
 }
 
 #[cfg(test)]
@@ -126,7 +126,7 @@ mod tests {
         batch.take().expect("a record was pushed")
     }
 
-    fn append(batch: &RecordBatch) -> Message {
+    fn append_message(batch: &RecordBatch) -> Message {
         Message::Append(Append {
             to: Address { pg: PgId::new(0), segment: SegmentId::new(1) },
             epochs: Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) },
@@ -141,9 +141,9 @@ mod tests {
     fn messages_keep_their_order_and_a_batch_is_compressed_once() {
         let (mut packing, node) = (CompressionQueue::default(), NodeId::new(1));
         let (long, short, second) = (batch(1, 2000), batch(2001, 1), batch(2002, 2000));
-        assert_eq!(packing.push(node, append(&short)), Some(append(&short)));
+        assert_eq!(packing.push(node, append_message(&short)), Some(append_message(&short)));
         let sent = [&long, &short, &second, &long, &second];
-        sent.iter().for_each(|batch| assert_eq!(packing.push(node, append(batch)), None));
+        sent.iter().for_each(|batch| assert_eq!(packing.push(node, append_message(batch)), None));
         assert_eq!(packing.pop(), None);
         let (mut packed, mut received) = (0, Vec::new());
         while let Some(batch) = packing.next_batch_to_compress().cloned() {
@@ -157,7 +157,7 @@ mod tests {
             }
         }
         assert_eq!((packed, received), (2, sent.map(|batch| batch.bytes().clone()).to_vec()));
-        assert!(matches!(packing.push(node, append(&long)), Some(Message::CompressedAppend(_))));
+        assert!(matches!(packing.push(node, append_message(&long)), Some(Message::CompressedAppend(_))));
     }
 
     #[test]

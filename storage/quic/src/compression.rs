@@ -8,7 +8,7 @@ use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PROTOCOL_VERSION, Pa
 use crate::error::LinkError;
 
 /// The value in a frame header's message kind field that marks a compressed frame.
-const COMPRESSED_KIND: u8 = 0xff;
+const COMPRESSED_FRAME_KIND: u8 = 0xff;
 /// The size of a compressed frame's prefix: the frame header, plus the field that holds the inner frame's length.
 const COMPRESSED_HEADER_BYTES: usize = FRAME_HEADER_BYTES + 4;
 /// Frames longer than this are sent uncompressed.
@@ -27,7 +27,7 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
     else {
         return false;
     };
-    out.extend([PROTOCOL_VERSION, COMPRESSED_KIND, 0, 0]);
+    out.extend([PROTOCOL_VERSION, COMPRESSED_FRAME_KIND, 0, 0]);
     for length in [COMPRESSED_HEADER_BYTES - FRAME_HEADER_BYTES + packed.len(), plain.len()] {
         out.extend((length as u32).to_le_bytes());
     }
@@ -37,7 +37,7 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
 
 /// Decompresses a compressed frame. Returns any other frame unchanged.
 pub(crate) fn decompress(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
-    let Some((&[_, COMPRESSED_KIND, .., a, b, c, d], packed)) =
+    let Some((&[_, COMPRESSED_FRAME_KIND, .., a, b, c, d], packed)) =
         frame.split_first_chunk::<COMPRESSED_HEADER_BYTES>()
     else {
         return Ok(frame);

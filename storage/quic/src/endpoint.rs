@@ -178,7 +178,7 @@ impl Endpoint {
         let now = Instant::now();
         self.links.retain_active(now, |link| {
             if link.needs_poll {
-                link.write();
+                link.write_queued_messages();
                 while let Some(event) = link.connection.poll_endpoint_events() {
                     if event.is_drained() {
                         self.link_ids.remove(&link.handle);

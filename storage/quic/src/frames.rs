@@ -111,16 +111,17 @@ mod tests {
     use redoubt_page::PgId;
     use redoubt_protocol::{Address, PROTOCOL_VERSION, PageReply, RequestId, SegmentId, StatusRequest};
 
-    fn address() -> Address {
+    fn sample_address() -> Address {
         Address { pg: PgId::new(1), segment: SegmentId::new(2) }
     }
 
     fn sample_messages() -> Vec<Message> {
         let ask = |request| {
-            Message::StatusRequest(StatusRequest { to: address(), request: RequestId::new(request) })
+            Message::StatusRequest(StatusRequest { to: sample_address(), request: RequestId::new(request) })
         };
         let image = SharedBytes::from(vec![7; 8192]);
-        let reply = Message::PageReply(PageReply { from: address(), request: RequestId::new(9), image });
+        let reply =
+            Message::PageReply(PageReply { from: sample_address(), request: RequestId::new(9), image });
         vec![ask(1), reply, ask(2)]
     }
 

@@ -87,7 +87,7 @@ impl BatchSource for InboundQueue {
         Lsn::ZERO
     }
 
-    fn request_positions(&self, _lsn: Lsn) {
+    fn request_vdl_and_floor(&self, _lsn: Lsn) {
         // A writer in another process periodically announces changed positions on its own.
     }
 }
@@ -98,12 +98,12 @@ mod tests {
     use redoubt_page::PgId;
     use redoubt_protocol::{Address, BatchBuilder, Epochs, GapFill, RequestId, SegmentId, StatusRequest};
 
-    fn address() -> Address {
+    fn sample_address() -> Address {
         Address { pg: PgId::new(0), segment: SegmentId::new(1) }
     }
 
     fn status_request(number: u64) -> Message {
-        Message::StatusRequest(StatusRequest { to: address(), request: RequestId::new(number) })
+        Message::StatusRequest(StatusRequest { to: sample_address(), request: RequestId::new(number) })
     }
 
     fn records_message() -> Message {
@@ -125,7 +125,7 @@ mod tests {
         batch.push(&header, ops.as_bytes());
         let epochs = Epochs { volume: VolumeEpoch::new(1), membership: MembershipEpoch::new(1) };
         let batch = batch.take().expect("a record was pushed");
-        Message::GapFill(GapFill::from_peer(address(), epochs, batch))
+        Message::GapFill(GapFill::from_peer(sample_address(), epochs, batch))
     }
 
     #[test]

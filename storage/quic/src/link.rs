@@ -88,8 +88,8 @@ pub(crate) struct Link {
     state: LinkSetupState,
     started_at: Instant,
     /// The version of the member allowlist against which the connection was last checked.
-    allowlist_version: u64,
-    streams: [Stream; StreamKind::ALL.len()],
+    checked_allowlist_version: u64,
+    streams: [FramedStream; StreamKind::ALL.len()],
     /// The stream used for multi-page reads. It depends on the peer, because nodes of release 0.3.0 or earlier have no
     /// separate stream for them.
     pub(crate) range_read_stream: StreamKind,
@@ -98,7 +98,7 @@ pub(crate) struct Link {
 }
 
 #[derive(Default)]
-struct Stream {
+struct FramedStream {
     reader: FrameReader,
     writer: FrameWriter,
     may_have_bytes: bool,
@@ -118,7 +118,7 @@ impl Link {
             events: VecDeque::new(),
             state,
             started_at: now,
-            allowlist_version: 0,
+            checked_allowlist_version: 0,
             streams: Default::default(),
             range_read_stream: StreamKind::PageReads,
             supports_page_parts: false,
@@ -189,10 +189,15 @@ impl Link {
         if !self.streams[StreamKind::StateChanges as usize].may_have_bytes {
             return Ok(());
         }
-        read(&mut self.connection, StreamKind::StateChanges, HELLO_BYTES - received_hello.len(), |bytes| {
-            received_hello.extend_from_slice(bytes);
-            Ok(())
-        })?;
+        read_stream(
+            &mut self.connection,
+            StreamKind::StateChanges,
+            HELLO_BYTES - received_hello.len(),
+            |bytes| {
+                received_hello.extend_from_slice(bytes);
+                Ok(())
+            },
+        )?;
         if received_hello.len() < HELLO_BYTES {
             return Ok(());
         }
@@ -236,8 +241,8 @@ impl Link {
     /// opened the connection.
     pub(crate) fn close_if_not_member(&mut self, admitted: &MemberAllowlist) {
         let version = admitted.version();
-        if version != self.allowlist_version && self.is_open() {
-            self.allowlist_version = version;
+        if version != self.checked_allowlist_version && self.is_open() {
+            self.checked_allowlist_version = version;
             if !admitted.contains(&peer_chain(&self.connection)) {
                 self.close(LinkError::WrongIdentity("its certificate is not in the cluster's registry"));
             }
@@ -260,7 +265,7 @@ impl Link {
 
     /// Whether the connection has no work until a datagram arrives, a timer expires or a message is queued.
     pub(crate) fn is_idle(&self) -> bool {
-        let is_waiting = |stream: &Stream| stream.may_have_bytes || stream.writer.is_blocked;
+        let is_waiting = |stream: &FramedStream| stream.may_have_bytes || stream.writer.is_blocked;
         self.is_open() && !self.needs_poll && self.events.is_empty() && !self.streams.iter().any(is_waiting)
     }
 
@@ -283,7 +288,8 @@ impl Link {
         }
         self.needs_poll = true;
         let (stream, first) = (&mut self.streams[lane as usize], messages.len());
-        match read(&mut self.connection, lane, max_bytes, |bytes| stream.reader.push(bytes, messages)) {
+        match read_stream(&mut self.connection, lane, max_bytes, |bytes| stream.reader.push(bytes, messages))
+        {
             Ok(is_left) if messages[first..].iter().all(is_allowed) => stream.may_have_bytes = is_left,
             failed => {
                 messages.truncate(first);
@@ -308,7 +314,7 @@ impl Link {
     }
 
     /// Passes queued messages to QUIC, as far as the flow control windows allow.
-    pub(crate) fn write(&mut self) {
+    pub(crate) fn write_queued_messages(&mut self) {
         for lane in StreamKind::ALL {
             let writer = &mut self.streams[lane as usize].writer;
             let chunks = writer.chunks();
@@ -325,7 +331,7 @@ impl Link {
 }
 
 /// Passes up to `max_bytes` of a stream to `take`. Returns whether more may be available.
-fn read(
+fn read_stream(
     connection: &mut Connection,
     lane: StreamKind,
     mut max_bytes: usize,

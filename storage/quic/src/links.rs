@@ -10,7 +10,7 @@ use crate::link::Link;
 
 /// A connection counts as idle only if its next timer is at least this far away. An earlier timer means that the
 /// connection is waiting for an acknowledgement or has to send one, so it stays active.
-const MIN_IDLE_TIME: Duration = Duration::from_millis(200);
+const MIN_TIMER_DELAY_FOR_IDLE: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(crate) struct Links {
@@ -75,7 +75,7 @@ impl Links {
     /// to the idle set.
     pub(crate) fn retain_active(&mut self, now: Instant, mut keep: impl FnMut(&mut Link) -> bool) {
         self.active.retain_mut(|(_, link)| keep(link));
-        let soon = Some(now + MIN_IDLE_TIME);
+        let soon = Some(now + MIN_TIMER_DELAY_FOR_IDLE);
         for (origin, link) in self.active.extract_if(.., |(_, link)| link.deadline > soon && link.is_idle()) {
             self.next_idle_timer = self.next_idle_timer.into_iter().chain(link.deadline).min();
             self.idle.insert(origin, link);

@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of pages in outstanding reads on one stream of a member's connection.
 const MAX_PENDING_READ_PAGES: u32 = 1024;
 /// The number of bytes read from a stream before checking again whether there is room to queue more messages.
-const READ_BYTES: usize = 16 << 10;
+const READ_STEP_BYTES: usize = 16 << 10;
 
 /// The network server of a storage node while it is starting. It opens a socket for each shard.
 pub struct NodeServer {
@@ -40,7 +40,7 @@ pub struct NodeServer {
     peers: Vec<NodeId>,
     resolver: Resolver,
     incarnation: u64,
-    shards: Vec<SocketAddr>,
+    shard_addresses: Vec<SocketAddr>,
 }
 
 impl NodeServer {
@@ -62,7 +62,7 @@ impl NodeServer {
             peers,
             resolver: Resolver::start(addresses)?,
             incarnation,
-            shards: Vec::new(),
+            shard_addresses: Vec::new(),
         })
     }
 
@@ -77,7 +77,7 @@ impl NodeServer {
     ) -> Result<impl FnOnce() -> io::Result<Box<dyn Outbound>> + Send + use<>, QuicError> {
         let socket = Socket::bind(self.listen_address)?;
         self.listen_address.set_port(0);
-        self.shards.push(socket.udp.local_addr()?);
+        self.shard_addresses.push(socket.udp.local_addr()?);
         let endpoint = Endpoint::new(&self.identity, &socket, Some(self.incarnation))?;
         let (peers, resolver) =
             (self.peers.iter().copied().map(NodeConnector::new).collect(), self.resolver.clone());
@@ -93,7 +93,7 @@ impl NodeServer {
                 next_poll_at: Instant::now(),
                 incoming: IncomingDatagrams::default(),
                 outgoing: OutgoingDatagrams::default(),
-                messages: Vec::new(),
+                message_buffer: Vec::new(),
             };
             Ok(Box::new(ShardServer(RefCell::new(network))) as Box<dyn Outbound>)
         })
@@ -101,7 +101,7 @@ impl NodeServer {
 
     /// Returns the address that other members need in order to reach the shards.
     pub fn into_address(self, placement: Placement) -> NodeAddress {
-        NodeAddress { incarnation: self.incarnation, placement, shards: self.shards }
+        NodeAddress { incarnation: self.incarnation, placement, shards: self.shard_addresses }
     }
 }
 
@@ -119,7 +119,7 @@ struct ShardNetwork {
     next_poll_at: Instant,
     incoming: IncomingDatagrams,
     outgoing: OutgoingDatagrams,
-    messages: Vec<Message>,
+    message_buffer: Vec<Message>,
 }
 
 /// The remote member of an open connection.
@@ -251,8 +251,8 @@ impl ShardNetwork {
                         member.is_outgoing && lane == StreamKind::StateChanges
                             || is_message_allowed(member.name, lane, message)
                     };
-                    link.receive(lane, READ_BYTES, is_allowed, &mut self.messages);
-                    member.dispatch(lane, &mut self.messages, &self.shard, origin);
+                    link.receive(lane, READ_STEP_BYTES, is_allowed, &mut self.message_buffer);
+                    member.dispatch(lane, &mut self.message_buffer, &self.shard, origin);
                 }
             }
         }
@@ -289,10 +289,10 @@ impl RemoteMember {
             Message::WriteMembership(write) if self.is_outgoing => write.is_retirement_notice(),
             _ if self.is_outgoing => matches!(message, Message::PageReply(_) | Message::Status(_)),
             Message::ReadPage(read) if lane == StreamKind::PageReads => {
-                self.begin_read(lane, read.request, 1)
+                self.register_read(lane, read.request, 1)
             }
             Message::ReadRange(range) => {
-                self.begin_read(lane, range.first_read.request, range.page_mask.count_ones())
+                self.register_read(lane, range.first_read.request, range.page_mask.count_ones())
             }
             // Responses to a fill are of no use to a peer, so drop them.
             message => !matches!(message, Message::AppendAck(_) | Message::Rejected(_)),
@@ -308,7 +308,7 @@ impl RemoteMember {
     }
 
     /// Registers an outstanding read. Returns whether the request is new.
-    fn begin_read(&mut self, lane: StreamKind, request: RequestId, pages: u32) -> bool {
+    fn register_read(&mut self, lane: StreamKind, request: RequestId, pages: u32) -> bool {
         let is_new = !self.pending_reads.contains_key(&request);
         if is_new {
             self.pending_reads.insert(request, (lane, pages));

@@ -201,13 +201,13 @@ impl Identity {
             key: PemObject::from_pem_slice(next())?,
             allowlist: MemberAllowlist::default(),
         };
-        identity.verifier()?.verify_client_cert(&identity.certificate, &[], UnixTime::now())?;
+        identity.client_cert_verifier()?.verify_client_cert(&identity.certificate, &[], UnixTime::now())?;
         identity.tls_client_config()?;
         let is_its_own = is_issued_to(std::slice::from_ref(&identity.certificate), name);
         is_its_own.then_some(identity).ok_or_else(|| "the certificate is another member's".into())
     }
 
-    fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, QuicError> {
+    fn client_cert_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, QuicError> {
         WebPkiClientVerifier::builder_with_provider(self.root_store()?, crypto_provider())
             .build()
             .map_err(certificate_error)
@@ -281,7 +281,7 @@ impl Identity {
         let mut config = rustls::ServerConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(certificate_error)?
-            .with_client_cert_verifier(self.verifier()?)
+            .with_client_cert_verifier(self.client_cert_verifier()?)
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificate_error)?;
         config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();

@@ -74,7 +74,7 @@ struct TransportShared {
     receive_thread_waker: AtomicWaker,
     /// The number of batches that a protection group may have in flight.
     max_batches_in_flight: AtomicUsize,
-    is_notified: AtomicBool,
+    is_receive_thread_notified: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -86,7 +86,7 @@ struct Connections {
     /// everything.
     slow_segment_deadline: Option<Instant>,
     /// When the receive thread's timer wakes it, or `None` while it is awake.
-    wake_at: Option<Instant>,
+    receive_thread_wake_at: Option<Instant>,
     drained_messages: Vec<(NodeId, Message)>,
     /// The pending requests to take outgoing messages from the volume. They are deferred while a batch is waiting to be
     /// compressed, so that the volume collects more records into its next batches meanwhile.
@@ -113,7 +113,7 @@ impl QuicTransport {
             endpoint: Endpoint::new(identity, &socket, None)?,
             nodes: nodes.iter().map(|node| (NodeConnector::new(*node), Vec::new())).collect(),
             slow_segment_deadline: None,
-            wake_at: None,
+            receive_thread_wake_at: None,
             drained_messages: Vec::new(),
             pending_drains: VecDeque::new(),
             compression_queue: CompressionQueue::default(),
@@ -126,7 +126,7 @@ impl QuicTransport {
             compression_needed: Condvar::new(),
             receive_thread_waker: AtomicWaker::new(),
             max_batches_in_flight: 1.into(),
-            is_notified: false.into(),
+            is_receive_thread_notified: false.into(),
             is_stopped: false.into(),
         });
         let (own, resolver) = (Arc::clone(&shared), Resolver::start(addresses)?);
@@ -207,7 +207,7 @@ impl Transport for QuicTransport {
     }
 
     fn notify_outgoing(&self) {
-        self.shared.notify();
+        self.shared.wake_receive_thread();
     }
 
     fn notify_outgoing_inline(&self) {
@@ -225,8 +225,8 @@ impl TransportShared {
         }
     }
 
-    fn notify(&self) {
-        self.is_notified.store(true, Ordering::Release);
+    fn wake_receive_thread(&self) {
+        self.is_receive_thread_notified.store(true, Ordering::Release);
         self.receive_thread_waker.wake();
     }
 
@@ -237,9 +237,10 @@ impl TransportShared {
             let mut connections = self.connections.lock();
             queue(&mut connections);
             self.drain_and_compress(&mut connections, pack_bytes);
-            let latest = connections.wake_at.unwrap_or_else(Instant::now);
+            let latest = connections.receive_thread_wake_at.unwrap_or_else(Instant::now);
             let deadline = connections.transmit(&self.socket, outgoing, latest);
-            let is_sooner = connections.wake_at.take_if(|wake_at| deadline < *wake_at).is_some();
+            let is_sooner =
+                connections.receive_thread_wake_at.take_if(|wake_at| deadline < *wake_at).is_some();
             drop(connections);
             self.socket.send(outgoing);
             if is_sooner {
@@ -289,7 +290,7 @@ impl TransportShared {
                 .get_or_insert_with(|| Instant::now() + SLOW_SEGMENT_SEND_INTERVAL);
         }
         loaded.drain(..).for_each(|(node, message)| connections.queue_message(node, message));
-        connections.write();
+        connections.write_queued_messages();
         connections.drained_messages = loaded;
     }
 
@@ -318,7 +319,7 @@ fn compress_next_batch(connections: &mut MutexGuard<'_, Connections>) {
     while let Some((node, message)) = connections.compression_queue.pop() {
         connections.queue_ready_message(node, message);
     }
-    connections.write();
+    connections.write_queued_messages();
 }
 
 impl Connections {
@@ -361,12 +362,12 @@ impl Connections {
         }
     }
 
-    fn write(&mut self) {
+    fn write_queued_messages(&mut self) {
         self.endpoint
             .links
             .active_mut()
             .filter(|(_, link)| link.needs_poll)
-            .for_each(|(_, link)| link.write());
+            .for_each(|(_, link)| link.write_queued_messages());
     }
 
     /// Returns the number of batches to keep in flight so that sending continues throughout a round trip to a majority
@@ -437,7 +438,7 @@ fn batches_in_flight_for_rtt(min_rtt: Duration, smoothed_rtt: Duration) -> usize
 struct ReceiveLoop<'a> {
     shared: &'a TransportShared,
     resolver: Resolver,
-    watch: SocketWatch,
+    socket_watch: SocketWatch,
     incoming: IncomingDatagrams,
     outgoing: OutgoingDatagrams,
     messages: Vec<Message>,
@@ -450,7 +451,7 @@ impl ReceiveLoop<'_> {
         let mut listener = ReceiveLoop {
             shared,
             resolver,
-            watch: SocketWatch::new(&shared.socket.udp)?,
+            socket_watch: SocketWatch::new(&shared.socket.udp)?,
             incoming: IncomingDatagrams::default(),
             outgoing: OutgoingDatagrams::default(),
             messages: Vec::new(),
@@ -469,11 +470,11 @@ impl ReceiveLoop<'_> {
     }
 
     fn receive(&mut self, context: &mut Context<'_>) {
-        if self.watch.take_readable(context) {
+        if self.socket_watch.take_readable(context) {
             self.shared.socket.receive(&mut self.incoming);
         }
         let mut connections = self.shared.connections.lock();
-        connections.wake_at = None;
+        connections.receive_thread_wake_at = None;
         let (now, blocked) = (Instant::now(), connections.blocked_link_count());
         connections.endpoint.process_datagrams_and_timers(now, &mut self.incoming, &mut self.outgoing);
         connections.maintain_connections(&self.shared.receiver, &self.resolver, now);
@@ -482,9 +483,9 @@ impl ReceiveLoop<'_> {
                 .into_iter()
                 .for_each(|lane| link.receive(lane, usize::MAX, is_allowed_from_node, &mut self.messages));
         }
-        connections.write();
+        connections.write_queued_messages();
         if connections.blocked_link_count() < blocked {
-            self.shared.notify();
+            self.shared.wake_receive_thread();
         }
         drop(connections);
         if !self.messages.is_empty() {
@@ -506,15 +507,15 @@ impl ReceiveLoop<'_> {
         if connections.slow_segment_deadline.take_if(|trail_at| *trail_at <= now).is_some() {
             connections.request_drain(SendPacing::RemainingSegments);
         }
-        if self.shared.is_notified.swap(false, Ordering::AcqRel) || is_tick {
+        if self.shared.is_receive_thread_notified.swap(false, Ordering::AcqRel) || is_tick {
             connections.request_drain(if is_tick { SendPacing::All } else { self.shared.send_pacing() });
         }
         self.shared.drain_and_compress(&mut connections, INLINE_COMPRESSION_BYTES);
         let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.next_tick_at);
-        connections.wake_at = Some(deadline);
+        connections.receive_thread_wake_at = Some(deadline);
         drop(connections);
         self.shared.socket.send(&mut self.outgoing);
-        self.watch.arm(context, deadline);
+        self.socket_watch.arm(context, deadline);
     }
 }
 

@@ -19,7 +19,7 @@ use crate::upload::UploadTuning;
 
 /// The number of immediate retries of a request, which is enough for a busy store's transient errors.
 /// [`Client::with_retries`] handles longer outages.
-const QUICK_RETRIES: usize = 4;
+const MAX_QUICK_RETRIES: usize = 4;
 const QUICK_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_ENDPOINT_BYTES: usize = 1024;
 
@@ -44,11 +44,11 @@ pub struct Config<'a> {
 /// object store.
 #[derive(Clone)]
 pub struct Client {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ClientShared>,
     pub(crate) retry_policy: Option<Arc<RetryPolicy>>,
 }
 
-pub(crate) struct Shared {
+pub(crate) struct ClientShared {
     builder: AmazonS3Builder,
     is_plain_http: bool,
     stores: Mutex<BTreeMap<RequestOptions, Arc<AmazonS3>>>,
@@ -74,7 +74,7 @@ impl Client {
     /// When there are no valid credentials.
     pub fn new(config: Config<'_>) -> io::Result<Self> {
         let builder = config.credentials.builder()?.with_bucket_name(config.bucket).with_retry(RetryConfig {
-            max_retries: QUICK_RETRIES,
+            max_retries: MAX_QUICK_RETRIES,
             retry_timeout: QUICK_RETRY_TIMEOUT,
             ..RetryConfig::default()
         });
@@ -85,7 +85,7 @@ impl Client {
             .endpoint
             .into_iter()
             .fold(builder, |builder, url| builder.with_config(AmazonS3ConfigKey::S3Endpoint, url));
-        let shared = Shared {
+        let shared = ClientShared {
             builder,
             is_plain_http: config.endpoint.is_some_and(|url| url.starts_with("http://")),
             stores: Mutex::default(),
@@ -112,7 +112,7 @@ impl Client {
     }
 }
 
-impl Shared {
+impl ClientShared {
     fn build(&self, options: RequestOptions) -> Result<AmazonS3> {
         let limit = self.request_timeout * (1 << options.timeout_doublings);
         let http = ClientOptions::new().with_allow_http(self.is_plain_http).with_timeout(limit);

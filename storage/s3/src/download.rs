@@ -19,7 +19,7 @@ pub struct Download {
     body: Option<Body>,
     received_bytes: u64,
     /// The offset at which the last request started.
-    resumed_at_bytes: u64,
+    request_start_offset: u64,
 }
 
 impl Download {
@@ -31,7 +31,7 @@ impl Download {
         let objects = client.default_store()?;
         let answer = client.with_retries(|| objects.get(path)).await?;
         let (object_meta, body) = (answer.meta.clone(), Some(answer.into_stream()));
-        Ok(Self { client: client.clone(), object_meta, body, received_bytes: 0, resumed_at_bytes: 0 })
+        Ok(Self { client: client.clone(), object_meta, body, received_bytes: 0, request_start_offset: 0 })
     }
 
     /// Returns the size of the whole object.
@@ -50,7 +50,7 @@ impl Download {
                 Err(_) if self.received_bytes >= self.object_meta.size => return Ok(None),
                 // Requests have a timeout. However slow the link is, a request that received some bytes does not count
                 // as failed.
-                Err(_) if self.received_bytes > self.resumed_at_bytes => {}
+                Err(_) if self.received_bytes > self.request_start_offset => {}
                 Err(error) => backoff.wait(&self.client, error).await?,
                 piece => return piece,
             }
@@ -73,7 +73,7 @@ impl Download {
     }
 
     async fn resume(&mut self) -> Result<Body> {
-        self.resumed_at_bytes = self.received_bytes;
+        self.request_start_offset = self.received_bytes;
         let ObjectMeta { location, e_tag, last_modified, size, .. } = &self.object_meta;
         let range = Some(GetRange::Offset(self.received_bytes));
         let options = GetOptions { range, if_match: e_tag.clone(), ..GetOptions::default() };

@@ -25,7 +25,7 @@ pub(crate) struct RetryPolicy {
 
 /// The exponential backoff between attempts at one request.
 pub(crate) struct Backoff {
-    pause: Duration,
+    next_pause: Duration,
     failing_since: Option<Instant>,
 }
 
@@ -63,7 +63,7 @@ impl Client {
 
 impl Backoff {
     pub(crate) fn new() -> Self {
-        Self { pause: INITIAL_BACKOFF, failing_since: None }
+        Self { next_pause: INITIAL_BACKOFF, failing_since: None }
     }
 
     /// Sleeps until the next attempt is due, or returns the error if the request should not be retried.
@@ -79,8 +79,8 @@ impl Backoff {
             patience.is_exhausted.store(true, Relaxed);
             return Err(error);
         }
-        tokio::time::sleep(self.pause).await;
-        self.pause = MAX_BACKOFF.min(self.pause * 2);
+        tokio::time::sleep(self.next_pause).await;
+        self.next_pause = MAX_BACKOFF.min(self.next_pause * 2);
         Ok(())
     }
 }

@@ -24,13 +24,13 @@ const TRUNCATED_LSNS: u64 = 10_000;
 const MAX_CLUSTERS: usize = 5;
 
 /// A log record: its LSN and its content.
-type Record = (u64, u64);
+type LogRecord = (u64, u64);
 
 #[derive(Clone)]
 struct Cluster {
     identity: ClusterLocation,
     epoch: u64,
-    log: Vec<Record>,
+    log: Vec<LogRecord>,
     next_lsn: u64,
     /// The archive folder that the cluster last owned.
     folder: Option<u64>,
@@ -38,22 +38,22 @@ struct Cluster {
 
 /// An archived log object. The model remembers it, but it counts as stored only while the simulated object store
 /// contains its key.
-struct Object {
+struct ArchivedObject {
     key: String,
     folder: u64,
     epoch: VolumeEpoch,
     /// The index of the object's first record in the log.
     first_record_index: usize,
-    records: Vec<Record>,
+    records: Vec<LogRecord>,
     is_confirmed: bool,
 }
 
-impl Object {
+impl ArchivedObject {
     fn last_lsn(&self) -> Lsn {
         Lsn::new(self.records.last().map_or(0, |(lsn, _)| *lsn))
     }
 
-    fn is_part_of_log(&self, log: &[Record]) -> bool {
+    fn is_part_of_log(&self, log: &[LogRecord]) -> bool {
         log.get(self.first_record_index..).is_some_and(|rest| rest.starts_with(&self.records))
     }
 }
@@ -61,25 +61,25 @@ impl Object {
 #[derive(Clone)]
 enum StoredValue {
     Claim(ArchiveClaim),
-    Record(OwnerRecord),
+    Owner(OwnerRecord),
     Object,
 }
 
 enum PendingRequest {
-    Step(OwnershipStep),
+    Ownership(OwnershipStep),
     Put(usize),
     Confirmation(Option<usize>),
 }
 
 struct Writer {
-    cluster: usize,
+    cluster_index: usize,
     identity: ArchiveWriter,
     /// Set once another writer has replaced this one: the log's length at that time, and the time when this writer's
     /// process exits.
     deposed_log_len_and_exit_ms: Option<(usize, u64)>,
-    core: Option<OwnershipCore>,
-    pending: Option<PendingRequest>,
-    claim_revision: Option<u64>,
+    ownership_core: Option<OwnershipCore>,
+    pending_request: Option<PendingRequest>,
+    archive_claim_revision: Option<u64>,
     owner_revision_and_record: (Option<u64>, OwnerRecord),
     /// The number of records that the writer considers archived, and the object that contains the last of them.
     archived_count_and_object: (usize, Option<usize>),
@@ -91,11 +91,11 @@ struct World {
     bugs: SimBugs,
     now_ms: u64,
     has_identical_copies: bool,
-    metadata: SimulatedStore<usize, StoredValue>,
-    store: SimulatedStore<usize, StoredValue>,
+    metadata_store: SimulatedStore<usize, StoredValue>,
+    object_store: SimulatedStore<usize, StoredValue>,
     clusters: Vec<Cluster>,
     writers: Vec<Writer>,
-    objects: Vec<Object>,
+    objects: Vec<ArchivedObject>,
     /// The cluster identity of each archive folder's first owner.
     first_owner_by_folder: BTreeMap<u64, ClusterLocation>,
     /// The archive folders that were at any time marked as no longer used by their cluster.
@@ -124,8 +124,8 @@ pub fn run_archives(seed: u64, bugs: SimBugs) -> Result<(), String> {
         bugs,
         now_ms: 0,
         has_identical_copies: seed.is_multiple_of(2),
-        metadata: SimulatedStore::new(seed, faults(seed.is_multiple_of(3))),
-        store: SimulatedStore::new(!seed, faults(seed % 4 == 1)),
+        metadata_store: SimulatedStore::new(seed, faults(seed.is_multiple_of(3))),
+        object_store: SimulatedStore::new(!seed, faults(seed % 4 == 1)),
         clusters: vec![first],
         writers: Vec::new(),
         objects: Vec::new(),
@@ -138,10 +138,12 @@ pub fn run_archives(seed: u64, bugs: SimBugs) -> Result<(), String> {
         if now_ms < FAULTS_END_MS {
             world.inject_random_events();
         } else {
-            (world.metadata.faults, world.store.faults) = Default::default();
+            (world.metadata_store.faults, world.object_store.faults) = Default::default();
         }
-        while let Some((id, answer)) = world.metadata.poll(now_ms).or_else(|| world.store.poll(now_ms)) {
-            world.on_response(id, answer);
+        while let Some((id, answer)) =
+            world.metadata_store.poll(now_ms).or_else(|| world.object_store.poll(now_ms))
+        {
+            world.on_store_response(id, answer);
         }
         (0..world.writers.len()).try_for_each(|id| world.step_writer(id))?;
         if now_ms % 100 == 99 {
@@ -161,7 +163,7 @@ fn claim_key(cluster: usize) -> String {
     format!("claim-{cluster}")
 }
 
-fn record_key(folder: u64) -> String {
+fn owner_record_key(folder: u64) -> String {
     format!("{folder}/owner")
 }
 
@@ -181,8 +183,8 @@ impl World {
             if !self.has_identical_copies || self.rng.chance_permille(200) {
                 copy.identity.id = id as u64;
             }
-            if let Some(claim) = self.metadata.peek(&claim_key(at)).cloned() {
-                self.metadata.put(&claim_key(id), claim);
+            if let Some(claim) = self.metadata_store.peek(&claim_key(at)).cloned() {
+                self.metadata_store.put(&claim_key(id), claim);
             }
             self.clusters.push(copy);
             self.start_writer(id);
@@ -195,7 +197,7 @@ impl World {
 
     fn start_writer(&mut self, at: usize) {
         let cluster = &mut self.clusters[at];
-        for writer in self.writers.iter_mut().filter(|writer| writer.cluster == at) {
+        for writer in self.writers.iter_mut().filter(|writer| writer.cluster_index == at) {
             writer
                 .deposed_log_len_and_exit_ms
                 .get_or_insert((cluster.log.len(), self.now_ms + self.rng.next_between(0, 300)));
@@ -205,68 +207,71 @@ impl World {
         cluster.next_lsn += TRUNCATED_LSNS;
         let (writer_id, epoch) = (self.rng.next(), VolumeEpoch::new(cluster.epoch));
         self.writers.push(Writer {
-            cluster: at,
+            cluster_index: at,
             identity: ArchiveWriter { writer_id, epoch, location: cluster.identity },
             deposed_log_len_and_exit_ms: None,
-            core: None,
-            pending: None,
-            claim_revision: None,
+            ownership_core: None,
+            pending_request: None,
+            archive_claim_revision: None,
             owner_revision_and_record: Default::default(),
             archived_count_and_object: (0, None),
         });
     }
 
-    fn writer_log(&self, id: usize) -> &[Record] {
-        let (writer, log) = (&self.writers[id], &self.clusters[self.writers[id].cluster].log);
+    fn writer_log(&self, id: usize) -> &[LogRecord] {
+        let (writer, log) = (&self.writers[id], &self.clusters[self.writers[id].cluster_index].log);
         &log[..writer.deposed_log_len_and_exit_ms.map_or(log.len(), |(length, _)| length)]
     }
 
     fn step_writer(&mut self, id: usize) -> Result<(), String> {
         let (writer, now_ms) = (&mut self.writers[id], self.now_ms);
         let has_ended = writer.deposed_log_len_and_exit_ms.is_some_and(|(_, end_ms)| end_ms <= now_ms);
-        if writer.pending.is_some() || has_ended || self.rng.chance_permille(700) {
+        if writer.pending_request.is_some() || has_ended || self.rng.chance_permille(700) {
             return Ok(());
         }
-        let core = writer.core.get_or_insert_with(|| OwnershipCore::new(writer.identity, self.rng.next()));
+        let core =
+            writer.ownership_core.get_or_insert_with(|| OwnershipCore::new(writer.identity, self.rng.next()));
         #[cfg(feature = "injected-bugs")]
         core.inject_bug(self.bugs.protocol);
-        let (step, key) = (core.next_step(), claim_key(writer.cluster));
+        let (step, key) = (core.next_step(), claim_key(writer.cluster_index));
         match step.clone() {
-            OwnershipStep::ReadClaim => self.metadata.read(now_ms, id, &key),
+            OwnershipStep::ReadClaim => self.metadata_store.read(now_ms, id, &key),
             OwnershipStep::WriteClaim(claim) => {
-                self.metadata.compare_and_set(
+                self.metadata_store.compare_and_set(
                     now_ms,
                     id,
                     &key,
-                    writer.claim_revision,
+                    writer.archive_claim_revision,
                     StoredValue::Claim(claim),
                 );
             }
             OwnershipStep::SearchFolders | OwnershipStep::ListFolder { .. } => {
-                self.store.read(now_ms, id, "")
+                self.object_store.read(now_ms, id, "")
             }
-            OwnershipStep::ReadOwnerRecord(folder) => self.store.read(now_ms, id, &record_key(folder)),
+            OwnershipStep::ReadOwnerRecord(folder) => {
+                self.object_store.read(now_ms, id, &owner_record_key(folder))
+            }
             OwnershipStep::WriteOwnerRecord(folder, record) => {
-                self.store.compare_and_set(
+                self.object_store.compare_and_set(
                     now_ms,
                     id,
-                    &record_key(folder),
+                    &owner_record_key(folder),
                     writer.owner_revision_and_record.0,
-                    StoredValue::Record(record),
+                    StoredValue::Owner(record),
                 );
             }
-            OwnershipStep::Acquired(folder) => return self.archive(id, folder),
+            OwnershipStep::Acquired(folder) => return self.archive_log(id, folder),
             OwnershipStep::Deposed(_) => {
                 return ensure(writer.deposed_log_len_and_exit_ms.is_some(), "the writer gives up");
             }
         }
-        writer.pending = Some(PendingRequest::Step(step));
+        writer.pending_request = Some(PendingRequest::Ownership(step));
         Ok(())
     }
 
-    fn archive(&mut self, id: usize, folder: u64) -> Result<(), String> {
+    fn archive_log(&mut self, id: usize, folder: u64) -> Result<(), String> {
         let Writer {
-            cluster,
+            cluster_index,
             identity,
             deposed_log_len_and_exit_ms,
             archived_count_and_object: (first_record_index, _),
@@ -276,8 +281,8 @@ impl World {
         ensure(home == identity.location, "a copy owns its original's folder")?;
         if deposed_log_len_and_exit_ms.is_none()
             && let Some(former) =
-                self.clusters[cluster].folder.replace(folder).filter(|former| *former != folder)
-            && self.metadata.rollback_count() + self.store.rollback_count() == 0
+                self.clusters[cluster_index].folder.replace(folder).filter(|former| *former != folder)
+            && self.metadata_store.rollback_count() + self.object_store.rollback_count() == 0
         {
             ensure(self.abandoned_folders.contains(&former), "a folder is left without a note")?;
             ensure(
@@ -286,13 +291,13 @@ impl World {
             )?;
         }
         let records = self.writer_log(id).get(first_record_index..).unwrap_or_default().to_vec();
-        self.writers[id].pending = Some(if records.is_empty() {
-            self.store.read(self.now_ms, id, &record_key(folder));
+        self.writers[id].pending_request = Some(if records.is_empty() {
+            self.object_store.read(self.now_ms, id, &owner_record_key(folder));
             PendingRequest::Confirmation(None)
         } else {
             let key = format!("{folder}/{}", self.objects.len());
-            self.store.compare_and_set(self.now_ms, id, &key, None, StoredValue::Object);
-            self.objects.push(Object {
+            self.object_store.compare_and_set(self.now_ms, id, &key, None, StoredValue::Object);
+            self.objects.push(ArchivedObject {
                 key,
                 folder,
                 epoch: identity.epoch,
@@ -305,9 +310,12 @@ impl World {
         Ok(())
     }
 
-    fn on_response(&mut self, id: usize, response: StoreResponse<StoredValue>) {
+    fn on_store_response(&mut self, id: usize, response: StoreResponse<StoredValue>) {
         let writer = &mut self.writers[id];
-        let (Some(mut core), Some(pending)) = (writer.core.take(), writer.pending.take()) else { return };
+        let (Some(mut core), Some(pending)) = (writer.ownership_core.take(), writer.pending_request.take())
+        else {
+            return;
+        };
         let (revision, value) = match response {
             StoreResponse::Conflict | StoreResponse::TimedOut => return,
             StoreResponse::Written(revision) => (Some(revision), None),
@@ -315,44 +323,44 @@ impl World {
         };
         let (claim, record) = match value {
             Some(StoredValue::Claim(claim)) => (Some(claim), OwnerRecord::default()),
-            Some(StoredValue::Record(record)) => (None, record),
+            Some(StoredValue::Owner(record)) => (None, record),
             Some(StoredValue::Object) | None => Default::default(),
         };
         match pending {
-            PendingRequest::Step(OwnershipStep::ReadClaim) => {
-                writer.claim_revision = revision;
+            PendingRequest::Ownership(OwnershipStep::ReadClaim) => {
+                writer.archive_claim_revision = revision;
                 core.on_claim(claim);
             }
-            PendingRequest::Step(OwnershipStep::WriteClaim(claim)) => {
-                writer.claim_revision = revision;
+            PendingRequest::Ownership(OwnershipStep::WriteClaim(claim)) => {
+                writer.archive_claim_revision = revision;
                 core.on_claim(Some(claim));
             }
-            PendingRequest::Step(OwnershipStep::ReadOwnerRecord(folder)) => {
+            PendingRequest::Ownership(OwnershipStep::ReadOwnerRecord(folder)) => {
                 self.abandoned_folders.extend(record.folder_switch_reason.map(|_| folder));
                 writer.owner_revision_and_record = (revision, record.clone());
-                core.on_record(folder, record);
+                core.on_owner_record(folder, record);
             }
-            PendingRequest::Step(OwnershipStep::WriteOwnerRecord(folder, record)) => {
+            PendingRequest::Ownership(OwnershipStep::WriteOwnerRecord(folder, record)) => {
                 self.abandoned_folders.extend(record.folder_switch_reason.map(|_| folder));
                 writer.owner_revision_and_record = (revision, record.clone());
                 core.on_record_written(folder, record);
             }
-            PendingRequest::Step(OwnershipStep::ListFolder { folder_id, must_compare_records }) => {
-                core.on_listing(self.listing(id, folder_id, must_compare_records));
+            PendingRequest::Ownership(OwnershipStep::ListFolder { folder_id, must_compare_records }) => {
+                core.on_listing(self.folder_listing(id, folder_id, must_compare_records));
             }
-            PendingRequest::Step(_) => core.on_folders(
+            PendingRequest::Ownership(_) => core.on_folders(
                 self.first_owner_by_folder.keys().map(|folder| (*folder, self.owner_record(*folder))),
             ),
             PendingRequest::Put(at) => {
-                self.store.read(self.now_ms, id, &record_key(self.objects[at].folder));
-                writer.pending = Some(PendingRequest::Confirmation(Some(at)));
+                self.object_store.read(self.now_ms, id, &owner_record_key(self.objects[at].folder));
+                writer.pending_request = Some(PendingRequest::Confirmation(Some(at)));
             }
             PendingRequest::Confirmation(put) => {
                 let has_previous = writer
                     .archived_count_and_object
                     .1
-                    .is_none_or(|at| self.store.peek(&self.objects[at].key).is_some());
-                if !core.confirms_upload(&record, has_previous) {
+                    .is_none_or(|at| self.object_store.peek(&self.objects[at].key).is_some());
+                if !core.is_upload_archived(&record, has_previous) {
                     return;
                 }
                 if let Some(object) = put.map(|at| &mut self.objects[at]) {
@@ -362,10 +370,10 @@ impl World {
                 }
             }
         }
-        self.writers[id].core = Some(core);
+        self.writers[id].ownership_core = Some(core);
     }
 
-    fn listing(&mut self, id: usize, folder: u64, needs_proof: bool) -> FolderListing {
+    fn folder_listing(&mut self, id: usize, folder: u64, needs_proof: bool) -> FolderListing {
         let listed = self.restorable_objects(folder, &self.writers[id].owner_revision_and_record.1);
         self.writers[id].archived_count_and_object = self.contiguous_prefix(&listed);
         // The nodes may no longer have the records needed for a comparison.
@@ -382,24 +390,24 @@ impl World {
         };
         FolderListing {
             newest_epoch: objects.map(|object| object.epoch).max(),
-            end_lsn: last.map_or(Lsn::ZERO, Object::last_lsn),
+            end_lsn: last.map_or(Lsn::ZERO, ArchivedObject::last_lsn),
             prefix_match,
             has_fenced_objects: self.restorable_objects(folder, &OwnerRecord::default()).len() > listed.len(),
         }
     }
 
     fn owner_record(&self, folder: u64) -> OwnerRecord {
-        match self.store.peek(&record_key(folder)) {
-            Some(StoredValue::Record(record)) => record.clone(),
+        match self.object_store.peek(&owner_record_key(folder)) {
+            Some(StoredValue::Owner(record)) => record.clone(),
             _ => OwnerRecord::default(),
         }
     }
 
     /// Returns the objects that a restore would read, in log order.
     fn restorable_objects(&self, folder: u64, record: &OwnerRecord) -> Vec<usize> {
-        let is_listed = |object: &Object| {
+        let is_listed = |object: &ArchivedObject| {
             object.folder == folder
-                && self.store.peek(&object.key).is_some()
+                && self.object_store.peek(&object.key).is_some()
                 && !record.is_object_fenced(object.epoch, object.last_lsn())
         };
         let mut listed: Vec<_> = (0..self.objects.len()).filter(|at| is_listed(&self.objects[*at])).collect();
@@ -410,7 +418,7 @@ impl World {
     /// Returns the number of records before the first gap, and the object that contains the last of them.
     fn contiguous_prefix(&self, listed: &[usize]) -> (usize, Option<usize>) {
         listed.iter().fold((0, None), |(length, last), at| {
-            let Object { first_record_index, records, .. } = &self.objects[*at];
+            let ArchivedObject { first_record_index, records, .. } = &self.objects[*at];
             let end = first_record_index + records.len();
             if (*first_record_index..end).contains(&length) { (end, Some(*at)) } else { (length, last) }
         })
@@ -422,10 +430,11 @@ impl World {
             let has_all =
                 |cluster: &Cluster| listed.iter().all(|at| self.objects[*at].is_part_of_log(&cluster.log));
             ensure(self.clusters.iter().any(has_all), "a folder mixes two histories")?;
-            let is_lost = |(at, object): (usize, &Object)| {
+            let is_lost = |(at, object): (usize, &ArchivedObject)| {
                 object.folder == *folder && object.is_confirmed && !listed.contains(&at)
             };
-            let is_whole = self.store.rollback_count() > 0 || !self.objects.iter().enumerate().any(is_lost);
+            let is_whole =
+                self.object_store.rollback_count() > 0 || !self.objects.iter().enumerate().any(is_lost);
             ensure(is_whole, "a confirmed object is void")
         })
     }

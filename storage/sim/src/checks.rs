@@ -29,13 +29,13 @@ impl World {
     }
 
     /// Records a segment's status response.
-    pub(crate) fn on_status(&mut self, message: &Message) {
+    pub(crate) fn on_segment_status(&mut self, message: &Message) {
         let Message::Status(status) = message else { return };
         self.statuses.insert(status.from.segment, *status);
     }
 
     /// Requests all records from one segment of every host, to check that their backlinks form a valid chain.
-    pub(crate) fn probe(&mut self) {
+    pub(crate) fn probe_record_chains(&mut self) {
         for host in 0..self.host_states.len() {
             if !self.host_states[host].host.is_running() || self.host_states[host].is_paused {
                 continue;
@@ -53,7 +53,7 @@ impl World {
             self.run_host(host);
         }
         let delay_us = self.rng.next_between(10_000, 40_000);
-        self.schedule(delay_us, Event::Probe);
+        self.schedule(delay_us, Event::ProbeRecordChains);
     }
 
     /// Checks the records that a segment returned to the simulation's request for its whole log.
@@ -63,7 +63,7 @@ impl World {
             return self.send(Endpoint::RecordChecker(host), Endpoint::Host(host), message.clone());
         }
         let Message::GapFill(fill) = message else { return };
-        self.coverage.hit("chain of a segment checked");
+        self.coverage.count_event("chain of a segment checked");
         self.ground_truth.check_chain(fill.to, fill.epochs.volume, Lsn::ZERO, &fill.batch);
     }
 
@@ -120,7 +120,7 @@ impl World {
         let vdl = self.computes[at].writer.as_ref().expect("it is open").vdl();
         for page in Vec::from_iter(self.ground_truth.pages()) {
             for to in self.segments_on_host(0).into_iter().filter(|to| to.pg == geometry.pg_of(page)) {
-                let read = self.computes[at].read_at(to, page, vdl).expect("it is open");
+                let read = self.computes[at].build_read_request_at(to, page, vdl).expect("it is open");
                 self.send(Endpoint::Compute(epoch), Endpoint::Host(0), read);
             }
             let end_us = self.now_us + 100_000;
@@ -219,7 +219,7 @@ impl World {
         for to in full {
             for page in pages.iter().filter(|page| geometry.pg_of(**page) == to.pg) {
                 let Some(host) = self.host_of_segment(to) else { continue };
-                let read = self.computes[at].read_at(to, *page, vdl).expect("it is open");
+                let read = self.computes[at].build_read_request_at(to, *page, vdl).expect("it is open");
                 asked += 1;
                 self.send(Endpoint::Compute(epoch), Endpoint::Host(host), read);
             }

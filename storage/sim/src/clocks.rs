@@ -37,14 +37,14 @@ struct Tick {
 #[derive(Default)]
 struct World {
     true_time_us: i64,
-    offset_us: i64,
+    wall_clock_offset_us: i64,
     epoch: u64,
     jump_detector: ClockJumpDetector,
     /// The timestamp of each commit. A commit's LSN is its position here, counted from 1.
     commit_times_us: Vec<i64>,
     archived_stamps: Vec<ClockStamp>,
     /// Every clock reading, with the true time at which it was taken.
-    readings: Vec<(ClockStamp, i64)>,
+    clock_readings: Vec<(ClockStamp, i64)>,
     ticks: Vec<Tick>,
     /// The true times of the restarts at which the wall clock had jumped forward.
     skewed_restarts_us: Vec<i64>,
@@ -58,7 +58,7 @@ struct World {
 /// early or never.
 pub fn run_clocks(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
     let (mut rng, mut world, mut away_until) = (Rng::new(seed, 0), World::default(), 0);
-    world.archive(bug);
+    world.archive_clock_stamps(bug);
     for tick in 0..TICK_COUNT {
         if rng.chance_permille(10) {
             world.restart(&mut rng, bug);
@@ -68,54 +68,54 @@ pub fn run_clocks(seed: u64, bug: Option<ClockBug>) -> Result<(), String> {
         }
         world.tick(&mut rng);
         if tick >= away_until && rng.chance_permille(400) {
-            world.archive(bug);
+            world.archive_clock_stamps(bug);
             world.check_age(rng.next_below(world.archived_stamps.len()), bug)?;
         }
     }
-    world.archive(bug);
+    world.archive_clock_stamps(bug);
     world.ticks.iter().try_for_each(|tick| world.check_restore(tick, bug))
 }
 
 impl World {
     fn wall_us(&self) -> i64 {
-        START_US + self.true_time_us + self.offset_us
+        START_US + self.true_time_us + self.wall_clock_offset_us
     }
 
     /// Makes the wall clock jump by seconds to weeks in either direction, or back to the true time.
     fn jump_clock(&mut self, rng: &mut Rng) {
         let by_us = (TICK_US << rng.next_below(22)) + rng.next_between(1, 100_000).cast_signed();
-        self.offset_us = match self.offset_us != 0 && rng.chance_permille(600) {
-            true if self.offset_us.abs() >= TICK_US => 0,
-            _ => self.offset_us + if rng.chance_permille(500) { by_us } else { -by_us },
+        self.wall_clock_offset_us = match self.wall_clock_offset_us != 0 && rng.chance_permille(600) {
+            true if self.wall_clock_offset_us.abs() >= TICK_US => 0,
+            _ => self.wall_clock_offset_us + if rng.chance_permille(500) { by_us } else { -by_us },
         };
         self.steady_since_us = self.true_time_us;
     }
 
     fn restart(&mut self, rng: &mut Rng, bug: Option<ClockBug>) {
-        self.archive(bug);
-        let before_us = self.offset_us;
+        self.archive_clock_stamps(bug);
+        let before_us = self.wall_clock_offset_us;
         self.true_time_us += TICK_US << rng.next_below(12);
         if rng.chance_permille(500) {
             self.jump_clock(rng);
         }
-        self.skewed_restarts_us.extend((self.offset_us > before_us).then_some(self.true_time_us));
+        self.skewed_restarts_us.extend((self.wall_clock_offset_us > before_us).then_some(self.true_time_us));
         (self.epoch, self.jump_detector, self.steady_since_us) =
             (self.epoch + 1, ClockJumpDetector::default(), self.true_time_us);
-        self.archive(bug);
+        self.archive_clock_stamps(bug);
     }
 
     fn tick(&mut self, rng: &mut Rng) {
         let start_us = self.wall_us();
-        self.half_tick(rng);
+        self.advance_half_tick(rng);
         match rng.chance_permille(15) {
             true => self.jump_clock(rng),
             false => self.ticks.push(Tick { start_us, commit_count: self.commit_times_us.len() }),
         }
-        self.half_tick(rng);
+        self.advance_half_tick(rng);
         self.read_clock();
     }
 
-    fn half_tick(&mut self, rng: &mut Rng) {
+    fn advance_half_tick(&mut self, rng: &mut Rng) {
         self.commit_times_us.extend(rng.chance_permille(300).then_some(self.wall_us() + TICK_US / 4));
         self.true_time_us += TICK_US / 2;
     }
@@ -124,11 +124,11 @@ impl World {
         let (lsn, epoch) = (Lsn::new(self.commit_times_us.len() as u64), VolumeEpoch::new(self.epoch));
         let now = ClockStamp { lsn, time_us: self.wall_us(), epoch };
         self.jump_detector.record_reading(now, self.true_time_us);
-        self.readings.push((now, self.true_time_us));
+        self.clock_readings.push((now, self.true_time_us));
         now
     }
 
-    fn archive(&mut self, bug: Option<ClockBug>) {
+    fn archive_clock_stamps(&mut self, bug: Option<ClockBug>) {
         let now = self.read_clock();
         while let Some(owed) = self.jump_detector.next_pending_stamp() {
             self.archived_stamps.extend((bug != Some(ClockBug::JumpsNotRecorded)).then_some(owed));
@@ -139,7 +139,7 @@ impl World {
 
     fn check_age(&self, first: usize, bug: Option<ClockBug>) -> Result<(), String> {
         let stamps = &self.archived_stamps[first..];
-        let Some((_, then_us)) = self.readings.iter().find(|(read, _)| *read == stamps[0]) else {
+        let Some((_, then_us)) = self.clock_readings.iter().find(|(read, _)| *read == stamps[0]) else {
             return Ok(());
         };
         let age_us = match bug {

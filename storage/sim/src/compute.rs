@@ -29,23 +29,23 @@ pub struct PendingRead {
 /// The number of messages that a connection accepts per send window.
 const SEND_WINDOW_MESSAGES: u32 = 6;
 /// The duration of a send window.
-const SEND_WINDOW_US: u64 = 400;
+const SEND_WINDOW_DURATION_US: u64 = 400;
 
 /// Limits the rate at which a connection accepts messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SendWindow {
     start_us: u64,
-    attempts: u32,
+    send_attempts: u32,
 }
 
 impl SendWindow {
     /// Reserves capacity for one message. Returns whether there was any.
     pub fn try_reserve(&mut self, now_us: u64) -> bool {
-        if now_us >= self.start_us + SEND_WINDOW_US {
-            *self = SendWindow { start_us: now_us, attempts: 0 };
+        if now_us >= self.start_us + SEND_WINDOW_DURATION_US {
+            *self = SendWindow { start_us: now_us, send_attempts: 0 };
         }
-        self.attempts += 1;
-        self.attempts <= SEND_WINDOW_MESSAGES
+        self.send_attempts += 1;
+        self.send_attempts <= SEND_WINDOW_MESSAGES
     }
 }
 
@@ -72,7 +72,7 @@ pub struct Compute {
     geometry: VolumeGeometry,
     /// The current pages in this process's memory.
     pages: BTreeMap<PageId, Page>,
-    reads: BTreeMap<RequestId, PendingRead>,
+    pending_reads: BTreeMap<RequestId, PendingRead>,
     next_read_id: u64,
     /// The pages that were read and verified, with their read points.
     pub verified_reads: BTreeSet<(PageId, Lsn)>,
@@ -128,7 +128,7 @@ impl Compute {
             history: Arc::new(TruncationHistory::new(epoch)),
             geometry,
             pages: BTreeMap::new(),
-            reads: BTreeMap::new(),
+            pending_reads: BTreeMap::new(),
             verified_reads: BTreeSet::new(),
             next_read_id: 1,
             read_points: VecDeque::new(),
@@ -195,7 +195,7 @@ impl Compute {
     }
 
     /// Ticks the membership state machine.
-    pub fn tick_members(&mut self, now_us: u64, unreachable: Vec<NodeId>, pool: NodePool) {
+    pub fn tick_membership(&mut self, now_us: u64, unreachable: Vec<NodeId>, pool: NodePool) {
         self.membership_core.set_node_pool(Some(pool));
         self.membership_core.update_reachability((now_us - self.started_us) / 1000, unreachable.into_iter());
         match &mut self.writer {
@@ -236,7 +236,7 @@ impl Compute {
     fn handle_read_response(&mut self, message: &Message, truth: &GroundTruth) -> Option<MessageOutcome> {
         match message {
             Message::PageReply(reply) => {
-                let Some(read) = self.reads.remove(&reply.request) else {
+                let Some(read) = self.pending_reads.remove(&reply.request) else {
                     return Some(MessageOutcome::Nothing);
                 };
                 let found = redoubt_protocol::decode_served_page(Some(read.page), &reply.image, decompress)
@@ -255,7 +255,7 @@ impl Compute {
                 Some(MessageOutcome::ReadVerified)
             }
             Message::Rejected(refused) if refused.request.get() & READ_REQUEST_BIT != 0 => {
-                self.reads.remove(&refused.request);
+                self.pending_reads.remove(&refused.request);
                 Some(MessageOutcome::ReadRejected(match refused.reason {
                     redoubt_protocol::RejectReason::Behind { .. } => "read refused: behind",
                     redoubt_protocol::RejectReason::BelowReadFloor { .. } => "read refused: below the floor",
@@ -304,21 +304,25 @@ impl Compute {
     }
 
     /// Builds a request to read a page from a segment, at a random read point not below the read floor.
-    pub fn read(&mut self, to: Address, page: PageId, rng: &mut Rng) -> Option<Message> {
+    pub fn build_read_request(&mut self, to: Address, page: PageId, rng: &mut Rng) -> Option<Message> {
         let writer = self.writer.as_ref()?;
         let (vdl, floor) = (writer.vdl(), writer.read_floor());
         // Usually read at the current VDL, and otherwise at an earlier VDL of this writer.
         let older = self.read_points.iter().filter(|p| **p >= floor).nth(rng.next_below(4)).copied();
-        self.read_at(to, page, if rng.chance_permille(700) { vdl } else { older.unwrap_or(vdl) })
+        self.build_read_request_at(
+            to,
+            page,
+            if rng.chance_permille(700) { vdl } else { older.unwrap_or(vdl) },
+        )
     }
 
     /// Builds a request to read a page from a segment as of `at`, which must be a VDL of this writer.
-    pub fn read_at(&mut self, to: Address, page: PageId, read_lsn: Lsn) -> Option<Message> {
+    pub fn build_read_request_at(&mut self, to: Address, page: PageId, read_lsn: Lsn) -> Option<Message> {
         let writer = self.writer.as_ref()?;
         let (epochs, pg_tail) = (writer.epochs(to)?, writer.pg_tail(to.pg)?);
         let request = RequestId::new(READ_REQUEST_BIT | self.next_read_id);
         self.next_read_id += 1;
-        self.reads.insert(request, PendingRead { page, read_lsn });
+        self.pending_reads.insert(request, PendingRead { page, read_lsn });
         Some(Message::ReadPage(ReadPage { to, request, epochs, page, read_point: read_lsn, pg_tail }))
     }
 
@@ -339,12 +343,12 @@ impl Compute {
 
     /// Abandons all pending reads.
     pub fn abandon_reads(&mut self) {
-        self.reads.clear();
+        self.pending_reads.clear();
     }
 
     /// Returns the number of reads that have no response yet.
     pub fn pending_read_count(&self) -> usize {
-        self.reads.len()
+        self.pending_reads.len()
     }
 }
 

@@ -39,7 +39,7 @@ pub struct FailureCounts {
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
     inner: CrashSimStorage,
-    bug: FlushBug,
+    flush_bug: FlushBug,
     failures: Rc<Cell<FailureCounts>>,
     /// The number of page images read for peers that are catching up.
     pages_read_for_peers: Rc<Cell<u64>>,
@@ -54,10 +54,10 @@ pub struct SimFile<F> {
 
 impl SimDisk {
     /// Creates an empty disk.
-    pub fn new(bug: FlushBug) -> SimDisk {
+    pub fn new(flush_bug: FlushBug) -> SimDisk {
         SimDisk {
             inner: CrashSimStorage::new(),
-            bug,
+            flush_bug,
             failures: Rc::default(),
             pages_read_for_peers: Rc::default(),
         }
@@ -107,7 +107,7 @@ impl SimDisk {
     }
 
     async fn flush(&self, flush: impl Future<Output = io::Result<()>>) -> io::Result<()> {
-        match self.bug {
+        match self.flush_bug {
             FlushBug::None => self.count_failure(flush.await, |f| f.flushes += 1),
             FlushBug::NeverFlushed => Ok(()),
             FlushBug::ErrorIgnored => {

@@ -41,7 +41,7 @@ impl World {
             Fault::Rot => self.corrupt_sector(host),
             Fault::DiskFull => self.fill_disk(host, for_us),
             Fault::WriterKill => self.kill_writer(),
-            Fault::Takeover => self.take_over(),
+            Fault::Takeover => self.start_competing_writer(),
             Fault::Wipe => self.wipe_disk_if_tolerable(host),
         }
     }
@@ -125,7 +125,7 @@ impl World {
         if !self.host_states[host].host.is_up() {
             return;
         }
-        self.coverage.hit(why);
+        self.coverage.count_event(why);
         self.trace_major(&Endpoint::Host(host), format_args!("is killed"));
         self.kill_host(host);
         self.schedule(away_us, Event::StartHost { host });
@@ -139,7 +139,7 @@ impl World {
         if hosts.len() == self.host_states.len() && hosts.len() > 1 {
             return;
         }
-        self.coverage.hit("zone lost");
+        self.coverage.count_event("zone lost");
         for host in hosts {
             self.kill_host_temporarily(host, for_us, "host killed with its zone");
         }
@@ -149,7 +149,7 @@ impl World {
         if !self.host_states[host].host.is_running() || self.host_states[host].is_paused {
             return;
         }
-        self.coverage.hit("host paused");
+        self.coverage.count_event("host paused");
         self.trace_major(&Endpoint::Host(host), format_args!("is paused"));
         self.host_states[host].is_paused = true;
         self.schedule(for_us, Event::Resume { host });
@@ -218,7 +218,7 @@ impl World {
         let offset = (sector * 512 + self.fault_rng.next_below(448)) as u64;
         self.host_states[host].host.storage.damage(name, offset, &rotten);
         self.host_states[host].is_damaged = true;
-        self.coverage.hit("sector rotted");
+        self.coverage.count_event("sector rotted");
         self.trace_major(&Endpoint::Host(host), format_args!("rots: {name} at {offset}"));
         for address in self.segments_on_host(host) {
             self.ground_truth.mark_damaged(address.segment);
@@ -245,14 +245,14 @@ impl World {
         compute.is_alive = false;
         let (epoch, was_open) = (compute.epoch, compute.writer.is_some());
         if was_open {
-            self.coverage.hit("writer killed");
+            self.coverage.count_event("writer killed");
         }
         self.trace_major(&Endpoint::Compute(epoch), format_args!("is killed"));
     }
 
-    fn take_over(&mut self) {
+    fn start_competing_writer(&mut self) {
         if self.computes.last().is_some_and(|c| c.is_alive && c.writer.is_some()) {
-            self.coverage.hit("writer overtaken");
+            self.coverage.count_event("writer overtaken");
         }
         self.start_compute();
     }
@@ -268,7 +268,7 @@ impl World {
 
     /// Wipes a host's disk, regardless of how many hosts are damaged already. Its node restarts empty.
     pub(crate) fn wipe_disk(&mut self, host: usize) {
-        self.coverage.hit("disk wiped");
+        self.coverage.count_event("disk wiped");
         self.trace_major(&Endpoint::Host(host), format_args!("loses its disk"));
         self.kill_host(host);
         let (hosts, options) =

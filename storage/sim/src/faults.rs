@@ -229,7 +229,7 @@ pub struct Coverage {
 
 impl Coverage {
     /// Counts one occurrence of an event.
-    pub fn hit(&mut self, what: &'static str) {
+    pub fn count_event(&mut self, what: &'static str) {
         self.add(what, 1);
     }
 

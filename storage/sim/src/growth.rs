@@ -39,14 +39,14 @@ use store::StoredValue;
 
 const VOLUME: VolumeId = VolumeId::new([1; 16]);
 /// The zones of the first six nodes, and of the three spares that half of the seeds have.
-const ZONES: [u8; 9] = [0, 0, 1, 1, 2, 2, 0, 0, 1];
+const NODE_ZONES: [u8; 9] = [0, 0, 1, 1, 2, 2, 0, 0, 1];
 /// Process IDs are above this value, and node IDs are below it.
 const PROCESS_ID_BASE: u32 = 100;
 const FAULTY_TICKS: u64 = 2000;
 const FAULT_FREE_TICKS: u64 = 4000;
 
 struct World {
-    now: u64,
+    now_tick: u64,
     rng: Rng,
     bugs: SimBugs,
     is_traced: bool,
@@ -55,7 +55,7 @@ struct World {
     scripted_start: Option<fn(&mut World)>,
     /// Until this tick, writers add protection groups more often. A recovering process is frozen meanwhile, and so
     /// misses those changes.
-    fast_growth_until: u64,
+    fast_growth_until_tick: u64,
     /// Every segment that has been in a writer's membership.
     used_segments: BTreeSet<SegmentId>,
     store: SimulatedStore<(u32, AddGroupStep), StoredValue>,
@@ -63,11 +63,11 @@ struct World {
     joined_nodes: Vec<(NodeId, Zone)>,
     nodes: Vec<Node>,
     /// The messages in flight, as (sender, receiver, message), keyed by arrival time.
-    network: BTreeMap<u64, Vec<(u32, u32, Message)>>,
+    messages_in_flight: BTreeMap<u64, Vec<(u32, u32, Message)>>,
     processes: Vec<Process>,
     last_process_id: u32,
     recovered_by_epoch: BTreeMap<VolumeEpoch, checks::RecoveredState>,
-    group_counts: BTreeMap<VolumeEpoch, usize>,
+    group_count_by_epoch: BTreeMap<VolumeEpoch, usize>,
     acknowledged_records: BTreeMap<Lsn, (VolumeEpoch, PgId)>,
     last_open_tick: u64,
     last_growth_tick: u64,
@@ -99,12 +99,12 @@ pub fn run_growth(seed: u64, bugs: SimBugs) -> Result<(), String> {
 
 impl World {
     fn new(seed: u64, bugs: SimBugs) -> Self {
-        let zones = &ZONES[..if seed.is_multiple_of(2) { 6 } else { ZONES.len() }];
+        let zones = &NODE_ZONES[..if seed.is_multiple_of(2) { 6 } else { NODE_ZONES.len() }];
         Self {
-            now: 0,
+            now_tick: 0,
             rng: Rng::new(seed, 0),
             bugs,
-            fast_growth_until: 0,
+            fast_growth_until_tick: 0,
             wipes_disks: seed.is_multiple_of(3),
             scripted_start: match seed % 16 {
                 1 | 9 => Some(Self::grow_onto_spares_then_roll_back),
@@ -120,11 +120,11 @@ impl World {
                 .map(|(node, zone)| (NodeId::new(node), Zone::new(*zone)))
                 .collect(),
             nodes: zones.iter().map(|_| Node::default()).collect(),
-            network: BTreeMap::new(),
+            messages_in_flight: BTreeMap::new(),
             processes: Vec::new(),
             last_process_id: PROCESS_ID_BASE,
             recovered_by_epoch: BTreeMap::new(),
-            group_counts: BTreeMap::new(),
+            group_count_by_epoch: BTreeMap::new(),
             acknowledged_records: BTreeMap::new(),
             last_open_tick: 0,
             last_growth_tick: 0,
@@ -156,7 +156,7 @@ impl World {
             };
             node.handle_message(SenderId::new(0), Message::CreateSegment(Box::new(create)), self.bugs);
         }
-        self.correct_layout(
+        self.correct_stored_layout(
             Some(VolumeCounters { volume_epoch, next_segment_id: 7, group_count: 1 }),
             &[group],
         );
@@ -168,37 +168,39 @@ impl World {
             || self.last_commit_tick < self.last_growth_tick
         {
             ensure(
-                self.now < FAULTY_TICKS + FAULT_FREE_TICKS,
+                self.now_tick < FAULTY_TICKS + FAULT_FREE_TICKS,
                 "the volume does not open, grow and commit in the end",
             )?;
-            self.now += 1;
-            if self.now == FAULTY_TICKS {
+            self.now_tick += 1;
+            if self.now_tick == FAULTY_TICKS {
                 self.store.faults = StoreFaults::default();
                 self.processes.clear();
             } else if self.are_faults_enabled() && !self.recovered_by_epoch.is_empty() {
                 self.scripted_start.unwrap_or(Self::inject_fault)(self);
             }
-            if self
-                .processes
-                .iter()
-                .all(|process| process.paused_until > self.now || process.frozen_until_and_store.is_some())
-            {
+            if self.processes.iter().all(|process| {
+                process.paused_until_tick > self.now_tick || process.frozen_until_and_store.is_some()
+            }) {
                 self.start_process();
             }
-            self.deliver();
+            self.deliver_messages();
             for mut process in std::mem::take(&mut self.processes) {
                 if let Some((_, backup)) =
-                    process.frozen_until_and_store.take_if(|(until, _)| self.now >= *until)
+                    process.frozen_until_and_store.take_if(|(until, _)| self.now_tick >= *until)
                 {
                     self.backups.push(self.store.backup());
                     self.store.restore(backup);
                     if process.recovery.is_some() && self.rng.chance_permille(500) {
                         self.start_process();
                     }
-                    self.trace(format_args!("process {} goes on with {:?}", process.id, self.counters()));
+                    self.trace(format_args!(
+                        "process {} goes on with {:?}",
+                        process.id,
+                        self.stored_volume_counters()
+                    ));
                 }
-                if self.now >= process.paused_until && process.frozen_until_and_store.is_none() {
-                    self.step(&mut process)?;
+                if self.now_tick >= process.paused_until_tick && process.frozen_until_and_store.is_none() {
+                    self.step_process(&mut process)?;
                 }
                 self.processes.extend(Some(process).filter(|process| !process.has_ended));
             }
@@ -207,48 +209,51 @@ impl World {
     }
 
     fn are_faults_enabled(&self) -> bool {
-        self.now < FAULTY_TICKS
+        self.now_tick < FAULTY_TICKS
     }
 
     fn trace(&self, what: std::fmt::Arguments<'_>) {
         if self.is_traced {
-            println!("{:5} {what}", self.now);
+            println!("{:5} {what}", self.now_tick);
         }
     }
 
     /// Injects a random fault. Backups and pauses occur mostly while a protection group is being added or a recovery is
     /// running.
     fn inject_fault(&mut self) {
-        let is_busy = |process: &Process| process.growth.is_some() || process.recovery.is_some();
-        let busy =
-            self.processes.iter().position(|process| is_busy(process) && process.paused_until <= self.now);
-        let (node, until) = (self.rng.next_below(self.nodes.len()), self.now + self.rng.next_between(1, 300));
+        let is_busy = |process: &Process| process.add_group_core.is_some() || process.recovery.is_some();
+        let busy = self
+            .processes
+            .iter()
+            .position(|process| is_busy(process) && process.paused_until_tick <= self.now_tick);
+        let (node, until) =
+            (self.rng.next_below(self.nodes.len()), self.now_tick + self.rng.next_between(1, 300));
         match (self.rng.next_below(1000), busy) {
-            (0..4, _) => self.nodes[node].down_until = until,
+            (0..4, _) => self.nodes[node].down_until_tick = until,
             // Take one zone down and bring the other nodes back up, as when a partition moves.
             (4..7, _) => {
-                let (zone, spares_too) = (ZONES[node], self.rng.chance_permille(500));
+                let (zone, spares_too) = (NODE_ZONES[node], self.rng.chance_permille(500));
                 for (at, node) in self.nodes.iter_mut().enumerate() {
-                    node.down_until =
-                        if at < 6 && ZONES[at] == zone || at >= 6 && spares_too { until } else { 0 };
+                    node.down_until_tick =
+                        if at < 6 && NODE_ZONES[at] == zone || at >= 6 && spares_too { until } else { 0 };
                 }
             }
-            (7..9, _) => self.set_active(NodeId::new(node as u16), true),
+            (7..9, _) => self.set_node_active(NodeId::new(node as u16), true),
             (9..11, _) => self.start_process(),
             (11..15, _) => {
                 let back = if self.rng.chance_permille(700) { 3 } else { usize::MAX };
                 let chosen = self.backups.len() - 1 - self.rng.next_below(self.backups.len().min(back));
                 self.store.restore(self.backups[chosen].clone());
-                self.trace(format_args!("the store goes back to {:?}", self.counters()));
+                self.trace(format_args!("the store goes back to {:?}", self.stored_volume_counters()));
                 if self.rng.chance_permille(500) {
                     self.start_process();
                 }
             }
             (60..160, _) if self.wipes_disks => self.wipe_disks(),
             (18..20, _) | (20..45, Some(_)) => self.backups.push(self.store.backup()),
-            (45..50, Some(at)) => self.processes[at].paused_until = until,
+            (45..50, Some(at)) => self.processes[at].paused_until_tick = until,
             (50..52, _) => {
-                self.nodes.iter_mut().skip(node % 4).take(3).for_each(|node| node.down_until = until)
+                self.nodes.iter_mut().skip(node % 4).take(3).for_each(|node| node.down_until_tick = until)
             }
             _ => {}
         }
@@ -257,13 +262,13 @@ impl World {
     /// Randomly decides whether to freeze a process at a critical step. If so, returns the time at which the process
     /// resumes, and the metadata store's current contents. The resumed process acts on those contents, although they
     /// may be stale by then.
-    fn maybe_freeze(&mut self, permille: u64) -> Option<(u64, StoreBackup<StoredValue>)> {
+    fn maybe_freeze_process(&mut self, permille: u64) -> Option<(u64, StoreBackup<StoredValue>)> {
         let longest = if self.rng.chance_permille(300) { 12 } else { 150 };
         (self.are_faults_enabled()
             && !self.recovered_by_epoch.is_empty()
             && self.scripted_start.is_none()
             && self.rng.chance_permille(permille))
-        .then(|| (self.now + self.rng.next_between(longest / 3, longest), self.store.backup()))
+        .then(|| (self.now_tick + self.rng.next_between(longest / 3, longest), self.store.backup()))
     }
 
     /// A scripted opening that some seeds use. Two spare nodes become active while a zone is down. As soon as a
@@ -272,12 +277,12 @@ impl World {
     fn grow_onto_spares_then_roll_back(&mut self) {
         let has_grown = self.last_growth_tick > 0;
         for (at, node) in self.nodes.iter_mut().enumerate() {
-            let is_away = if has_grown { matches!(at, 2 | 3 | 6 | 7) } else { ZONES[at] == 2 };
-            node.down_until = if is_away { self.now + 100 } else { 0 };
+            let is_away = if has_grown { matches!(at, 2 | 3 | 6 | 7) } else { NODE_ZONES[at] == 2 };
+            node.down_until_tick = if is_away { self.now_tick + 100 } else { 0 };
         }
         if self.backups.len() == 1 {
             self.backups.push(self.store.backup());
-            [6, 7].into_iter().for_each(|node| self.set_active(NodeId::new(node), true));
+            [6, 7].into_iter().for_each(|node| self.set_node_active(NodeId::new(node), true));
         } else if has_grown {
             self.store.restore(self.backups[1].clone());
             self.processes.clear();
@@ -293,13 +298,13 @@ impl World {
         let is_active = |held: &Segment| held.core.control_state().history.epoch() > VolumeEpoch::ZERO;
         let (away, is_over) = match stage {
             1 => (0..0, self.nodes[0].segments.get(&pg).is_some_and(is_active)),
-            2 => (3..6, self.counters().group_count > 1),
+            2 => (3..6, self.stored_volume_counters().group_count > 1),
             _ => (0..1, self.acknowledged_records.values().any(|(_, to)| *to == pg)),
         };
-        self.nodes[away].iter_mut().for_each(|node| node.down_until = self.now + 1);
+        self.nodes[away].iter_mut().for_each(|node| node.down_until_tick = self.now_tick + 1);
         let activates =
             |message: &Message| matches!(message, Message::WriteHistory(write) if write.to.pg == pg);
-        for due in self.network.values_mut().filter(|_| stage == 1) {
+        for due in self.messages_in_flight.values_mut().filter(|_| stage == 1) {
             due.retain(|(_, to, message)| *to == 0 || !activates(message));
         }
         if is_over {
@@ -314,7 +319,9 @@ impl World {
 
     /// Wipes up to three disks, provided that every group keeps a read quorum that has all its records.
     fn wipe_disks(&mut self) {
-        let [Process { writer: Some(writer), recovery: None, growth: None, .. }] = &self.processes[..] else {
+        let [Process { writer: Some(writer), recovery: None, add_group_core: None, .. }] =
+            &self.processes[..]
+        else {
             return;
         };
         let wiped: Vec<usize> =
@@ -332,26 +339,26 @@ impl World {
             group
                 .members()
                 .iter()
-                .all(|member| self.segment(pg, &group, member.segment).is_some_and(is_complete))
+                .all(|member| self.find_segment(pg, &group, member.segment).is_some_and(is_complete))
         };
         if writer.unacked_bytes() == 0
             && (0..).map(PgId::new).zip(process::writer_groups(writer)).all(is_whole)
         {
             self.trace(format_args!("nodes {wiped:?} lose their disks"));
             wiped.iter().for_each(|node| self.nodes[*node].segments.clear());
-            self.network
+            self.messages_in_flight
                 .values_mut()
                 .for_each(|due| due.retain(|(_, to, _)| !wiped.contains(&(*to as usize))));
         }
     }
 
-    fn segment(&self, pg: PgId, group: &Membership, id: SegmentId) -> Option<&Segment> {
+    fn find_segment(&self, pg: PgId, group: &Membership, id: SegmentId) -> Option<&Segment> {
         let node = &self.nodes[usize::from(group.member(id)?.node.get())];
         node.segments.get(&pg).filter(|held| held.core.control_state().address.segment == id)
     }
 
     fn is_up(&self, node: NodeId) -> bool {
-        self.now >= self.nodes[usize::from(node.get())].down_until
+        self.now_tick >= self.nodes[usize::from(node.get())].down_until_tick
     }
 
     fn send_to_node(&mut self, from: u32, node: NodeId, message: Message) {
@@ -361,32 +368,33 @@ impl World {
     fn send(&mut self, from: u32, to: u32, message: Message) {
         let longest = if self.rng.chance_permille(30) { 400 } else { 3 };
         if !self.rng.chance_permille(30) {
-            self.network
-                .entry(self.now + self.rng.next_between(1, longest))
+            self.messages_in_flight
+                .entry(self.now_tick + self.rng.next_between(1, longest))
                 .or_default()
                 .push((from, to, message));
         }
     }
 
-    fn deliver(&mut self) {
-        for (from, to, message) in self.network.remove(&self.now).unwrap_or_default() {
+    fn deliver_messages(&mut self) {
+        for (from, to, message) in self.messages_in_flight.remove(&self.now_tick).unwrap_or_default() {
             if let Some(process) = self.processes.iter_mut().find(|process| process.id == to) {
                 process.inbox.push(message);
             } else if let Some(node) =
-                self.nodes.get_mut(to as usize).filter(|node| self.now >= node.down_until)
+                self.nodes.get_mut(to as usize).filter(|node| self.now_tick >= node.down_until_tick)
             {
                 for (origin, answer) in node.handle_message(SenderId::new(from.into()), message, self.bugs) {
                     self.send(to, origin.get() as u32, answer);
                 }
             }
         }
-        while let Some(((id, step), answer)) = self.store.poll(self.now) {
+        while let Some(((id, step), answer)) = self.store.poll(self.now_tick) {
             if let Some(process) = self.processes.iter_mut().find(|process| process.id == id) {
                 process.store_response = Some((step, answer));
             }
         }
-        let turn = (self.now % 40) as u32;
-        if let Some(node) = self.nodes.get(turn as usize).filter(|node| self.now >= node.down_until) {
+        let turn = (self.now_tick % 40) as u32;
+        if let Some(node) = self.nodes.get(turn as usize).filter(|node| self.now_tick >= node.down_until_tick)
+        {
             node.gossip(&mut self.rng)
                 .into_iter()
                 .for_each(|(peer, question)| self.send_to_node(turn, peer, question));

@@ -59,7 +59,7 @@ impl Wake for WakeFlag {
     }
 }
 
-enum Process {
+enum ProcessState {
     /// No process is running.
     Down,
     /// The process is starting up and reading its disk.
@@ -87,7 +87,7 @@ pub struct Host {
     /// The nodes of every host, including this one.
     nodes_by_host: Rc<Vec<Vec<NodeId>>>,
     options: ShardOptions,
-    process: Process,
+    process: ProcessState,
     handle: ShardHandle,
     /// The time since the process started, by the host's own clock.
     clock: Duration,
@@ -110,7 +110,7 @@ impl Host {
             disk: Rc::new(disk),
             nodes,
             options,
-            process: Process::Down,
+            process: ProcessState::Down,
             handle: ShardHandle::new(),
             clock: Duration::ZERO,
             next_tick_at: Duration::ZERO,
@@ -140,12 +140,12 @@ impl Host {
 
     /// Whether the process is starting or serving.
     pub fn is_up(&self) -> bool {
-        !matches!(self.process, Process::Down)
+        !matches!(self.process, ProcessState::Down)
     }
 
     /// Whether the process is serving.
     pub fn is_running(&self) -> bool {
-        matches!(self.process, Process::Running(_))
+        matches!(self.process, ProcessState::Running(_))
     }
 
     /// Starts the process. If the disk is empty, it creates the shard with IDs derived from `log_id`.
@@ -165,7 +165,7 @@ impl Host {
         // In most runs, nodes that share a log also share page stores, two nodes per store.
         let store_count = if log_id.is_multiple_of(4) { self.nodes.len() } else { self.nodes.len().min(3) };
         let identity = ShardIdentity { log_id, chunk_bytes: options.chunk_bytes, nodes, store_count };
-        self.process = Process::Starting(Box::pin(async move {
+        self.process = ProcessState::Starting(Box::pin(async move {
             match ShardIdentity::read(&*disk).await? {
                 Some(_) => Shard::open(disk, options, handle, outbound).await,
                 None => {
@@ -181,7 +181,7 @@ impl Host {
 
     /// Kills the process immediately. `seed` determines which unflushed writes survive.
     pub fn kill(&mut self, seed: u64) {
-        self.process = Process::Down;
+        self.process = ProcessState::Down;
         self.storage.kill(seed);
         self.storage.pause_flushes();
     }
@@ -247,23 +247,23 @@ impl Host {
         self.wake_flag.0.store(true, Ordering::Relaxed);
         while self.wake_flag.0.swap(false, Ordering::Relaxed) {
             match &mut self.process {
-                Process::Down => break,
-                Process::Starting(opening) => match opening.as_mut().poll(&mut context) {
+                ProcessState::Down => break,
+                ProcessState::Starting(opening) => match opening.as_mut().poll(&mut context) {
                     Poll::Pending => {}
                     Poll::Ready(Ok(shard)) => {
                         #[cfg(feature = "injected-bugs")]
                         shard.inject_bug(self.injected_bug);
-                        self.process = Process::Running(Box::pin(shard.run()));
+                        self.process = ProcessState::Running(Box::pin(shard.run()));
                         self.wake_flag.0.store(true, Ordering::Relaxed);
                     }
                     Poll::Ready(Err(error)) => {
-                        self.process = Process::Down;
+                        self.process = ProcessState::Down;
                         result = Err(ExitReason::Failed(error));
                     }
                 },
-                Process::Running(running) => {
+                ProcessState::Running(running) => {
                     if let Poll::Ready(ended) = running.as_mut().poll(&mut context) {
-                        self.process = Process::Down;
+                        self.process = ProcessState::Down;
                         result = Err(ended.map_or_else(ExitReason::Failed, |()| ExitReason::Stopped));
                     }
                 }

@@ -19,7 +19,7 @@ struct WrittenRecord {
     page: PageId,
     prev_pg_lsn: Lsn,
     /// The page after this record is applied.
-    image: Page,
+    page_after: Page,
 }
 
 /// The state that a segment has reported. Its later reports must be consistent with it.
@@ -75,10 +75,10 @@ pub struct GroundTruth {
     /// The LSN of each group's last record, as each writer sees it.
     tail_lsns: BTreeMap<(VolumeEpoch, PgId), Lsn>,
     /// The LSN of each MTR's last record, with the number of groups that the MTR spans.
-    cpls: BTreeMap<Lsn, usize>,
+    group_count_by_mtr_end: BTreeMap<Lsn, usize>,
     /// The highest LSN that each writer has reported to its clients as durable.
     acknowledged_lsns: BTreeMap<VolumeEpoch, Lsn>,
-    vcl: BTreeMap<VolumeEpoch, Lsn>,
+    vcl_by_epoch: BTreeMap<VolumeEpoch, Lsn>,
     /// The VDL and truncation history with which each epoch opened the volume.
     opened_by_epoch: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
     reported_states: BTreeMap<SegmentId, ReportedState>,
@@ -94,18 +94,18 @@ impl GroundTruth {
     pub fn on_appended(&mut self, epoch: VolumeEpoch, records: Vec<(Lsn, PgId, Page)>) {
         let groups: BTreeSet<PgId> = records.iter().map(|(_, pg, _)| *pg).collect();
         let cpl = records.last().map(|(lsn, ..)| *lsn).expect("a mini-transaction has records");
-        for (lsn, pg, image) in records {
-            let page = image.page_id();
+        for (lsn, pg, page_after) in records {
+            let page = page_after.page_id();
             let prev_pg_lsn = self.tail_lsns.insert((epoch, pg), lsn).unwrap_or(Lsn::ZERO);
             let before =
-                self.written_records.insert(lsn, WrittenRecord { epoch, pg, page, prev_pg_lsn, image });
+                self.written_records.insert(lsn, WrittenRecord { epoch, pg, page, prev_pg_lsn, page_after });
             if let Some(before) = before {
                 panic!("LSN {lsn} was given out by epoch {epoch} and by epoch {}", before.epoch);
             }
             self.lsns_by_page.entry(page).or_default().insert(lsn);
             self.lsns_by_group.entry(pg).or_default().insert(lsn);
         }
-        self.cpls.insert(cpl, groups.len());
+        self.group_count_by_mtr_end.insert(cpl, groups.len());
     }
 
     /// Records that a writer reported everything up to `vdl` as durable. Asserts that no later recovery has truncated
@@ -117,7 +117,7 @@ impl GroundTruth {
                 "epoch {epoch} acknowledged {vdl} after epoch {later} had found {recovered}"
             );
         }
-        assert!(self.cpls.contains_key(&vdl), "VDL {vdl} is inside a mini-transaction");
+        assert!(self.group_count_by_mtr_end.contains_key(&vdl), "VDL {vdl} is inside a mini-transaction");
         for (later, (recovered, history)) in self.opened_by_epoch.range(epoch.next()..) {
             assert!(
                 vdl <= *recovered && !history.is_truncated(vdl),
@@ -127,12 +127,13 @@ impl GroundTruth {
         let known = self.acknowledged_lsns.entry(epoch).or_default();
         assert!(*known <= vdl, "VDL of epoch {epoch} fell from {known} to {vdl}");
         let before = std::mem::replace(known, vdl);
-        self.cpls.range(before.next()..=vdl).filter(|(_, groups)| **groups > 1).count() as u64
+        self.group_count_by_mtr_end.range(before.next()..=vdl).filter(|(_, groups)| **groups > 1).count()
+            as u64
     }
 
     /// Asserts that a writer's VCL never decreases and is never below its VDL.
     pub fn check_vcl(&mut self, epoch: VolumeEpoch, vdl: Lsn, vcl: Lsn) {
-        let known = self.vcl.entry(epoch).or_default();
+        let known = self.vcl_by_epoch.entry(epoch).or_default();
         assert!(vdl <= vcl, "VDL {vdl} is above VCL {vcl}");
         assert!(*known <= vcl, "VCL of epoch {epoch} fell from {known} to {vcl}");
         *known = vcl;
@@ -157,7 +158,7 @@ impl GroundTruth {
             let expected = self.tail_lsn_at(&decision.history, pg, decision.vdl);
             assert_eq!(*tail, expected, "recovery {epoch}: tail of group {pg} at {}", decision.vdl);
         }
-        let at_cpl = decision.vdl == Lsn::ZERO || self.cpls.contains_key(&decision.vdl);
+        let at_cpl = decision.vdl == Lsn::ZERO || self.group_count_by_mtr_end.contains_key(&decision.vdl);
         assert!(at_cpl, "recovery {epoch} found VDL {} inside a mini-transaction", decision.vdl);
         let Some((opened, (_, before))) = self.opened_by_epoch.range(..epoch).next_back() else { return };
         for range in before.ranges() {
@@ -205,7 +206,7 @@ impl GroundTruth {
     pub fn page_at(&self, history: &TruncationHistory, page: PageId, at: Lsn) -> Page {
         let mut of_page = self.lsns_by_page.get(&page).into_iter().flat_map(|of| of.range(..=at).rev());
         let newest = of_page.find(|lsn| self.survives_in_history(history, **lsn));
-        newest.map_or_else(|| Page::never_written(page), |lsn| self.written_records[lsn].image.clone())
+        newest.map_or_else(|| Page::never_written(page), |lsn| self.written_records[lsn].page_after.clone())
     }
 
     /// Records that a segment's disk was damaged.

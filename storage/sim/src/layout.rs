@@ -22,7 +22,7 @@ pub(crate) const MEMBERSHIP_TIMEOUT_MS: u64 = 300;
 pub(crate) struct Metadata {
     pub(crate) epoch: VolumeEpoch,
     pub(crate) next_segment_id: u64,
-    pub(crate) pool: NodePool,
+    pub(crate) node_pool: NodePool,
     pub(crate) store: SimulatedStore<(VolumeEpoch, LayoutRequest), Arc<Membership>>,
     /// The memberships that the store currently contains.
     pub(crate) memberships: Vec<Arc<Membership>>,
@@ -46,7 +46,10 @@ impl Metadata {
         Self {
             epoch: VolumeEpoch::new(1),
             next_segment_id: 1,
-            pool: NodePool { active_nodes: (0..nodes).map(node_of_host).collect(), ..NodePool::default() },
+            node_pool: NodePool {
+                active_nodes: (0..nodes).map(node_of_host).collect(),
+                ..NodePool::default()
+            },
             store: SimulatedStore::new(seed, faults),
             memberships: Vec::new(),
             published_memberships: Vec::new(),
@@ -86,7 +89,7 @@ impl Metadata {
         );
     }
 
-    fn submit(&mut self, now_ms: u64, by: VolumeEpoch, request: LayoutRequest) {
+    fn submit_layout_request(&mut self, now_ms: u64, by: VolumeEpoch, request: LayoutRequest) {
         match request.clone() {
             LayoutRequest::WriteGroup(pg, revision, next) => {
                 self.store.compare_and_set(now_ms, (by, request), &group_key(pg), Some(revision), next);
@@ -111,9 +114,11 @@ impl Metadata {
                 self.next_segment_id += count;
                 return LayoutResponse::SegmentIds(self.next_segment_id - count..self.next_segment_id);
             }
-            (LayoutRequest::ActivateNode(node, zone), _) => self.pool.active_nodes.extend([(*node, *zone)]),
+            (LayoutRequest::ActivateNode(node, zone), _) => {
+                self.node_pool.active_nodes.extend([(*node, *zone)])
+            }
             (LayoutRequest::DeactivateNode(node), _) => {
-                self.pool.spares.extend(self.pool.active_nodes.remove_entry(node))
+                self.node_pool.spares.extend(self.node_pool.active_nodes.remove_entry(node))
             }
             _ => {}
         }
@@ -123,7 +128,7 @@ impl Metadata {
 
 impl World {
     /// Delivers the store's responses that are due, and submits the next requests. Runs at most once per millisecond.
-    pub(crate) fn serve_store(&mut self) {
+    pub(crate) fn poll_metadata_store(&mut self) {
         let now_ms = self.now_us / 1000;
         if std::mem::replace(&mut self.store_last_served_ms, now_ms) == now_ms {
             return;
@@ -138,13 +143,13 @@ impl World {
         self.metadata.sync_from_store();
         for compute in self.computes.iter_mut().filter(|c| c.is_alive) {
             if let Some(request) = compute.membership_core.poll_request() {
-                self.metadata.submit(now_ms, compute.epoch, request);
+                self.metadata.submit_layout_request(now_ms, compute.epoch, request);
             }
         }
     }
 
     /// Ticks a process's membership state machine.
-    pub(crate) fn tick_members(&mut self, at: usize) {
+    pub(crate) fn tick_membership(&mut self, at: usize) {
         let epoch = self.computes[at].epoch;
         let party = Endpoint::Compute(epoch);
         let is_cut_off = |host: &usize| {
@@ -154,7 +159,7 @@ impl World {
         let hosts = (0..self.host_states.len()).filter(is_cut_off);
         let unreachable: Vec<NodeId> =
             hosts.flat_map(|host| self.host_states[host].host.nodes.clone()).collect();
-        self.computes[at].tick_members(self.now_us, unreachable, self.metadata.pool.clone());
+        self.computes[at].tick_membership(self.now_us, unreachable, self.metadata.node_pool.clone());
         while let Some(output) = self.computes[at].membership_core.poll_output() {
             match output {
                 MembershipOutput::CreateSegment(node, create) => {
@@ -165,7 +170,7 @@ impl World {
                     self.mark_retired_segments(pg, &membership);
                 }
                 MembershipOutput::ReplacementStarted(pg, old, new, reason) => {
-                    self.coverage.hit("replacement begun");
+                    self.coverage.count_event("replacement begun");
                     self.trace_major(
                         &party,
                         format_args!(
@@ -176,7 +181,11 @@ impl World {
                 }
                 MembershipOutput::RepairStarted(pg, new) => {
                     let is_open = self.computes[at].writer.is_some();
-                    self.coverage.hit(if is_open { "repair by a writer" } else { "repair by an opener" });
+                    self.coverage.count_event(if is_open {
+                        "repair by a writer"
+                    } else {
+                        "repair by an opener"
+                    });
                     let new: Vec<_> =
                         new.iter().map(|member| (member.segment.get(), member.node.get())).collect();
                     self.trace_major(
@@ -185,7 +194,7 @@ impl World {
                     );
                 }
                 MembershipOutput::ChangeFinished(pg, membership) => {
-                    self.coverage.hit("segment replaced");
+                    self.coverage.count_event("segment replaced");
                     self.trace_major(
                         &party,
                         format_args!("has membership {} of group {pg}", membership.epoch()),

@@ -35,7 +35,7 @@ const PARTITION_START_MS: u64 = 10_000;
 const END_MS: u64 = 11_000;
 
 #[derive(Default)]
-enum Stage {
+enum InstanceStage {
     #[default]
     Reading,
     Appointed,
@@ -52,12 +52,12 @@ enum RouterMessage {
 struct Instance {
     machine: usize,
     run_id: u64,
-    stage: Stage,
+    stage: InstanceStage,
     epoch: VolumeEpoch,
     paused_until_ms: u64,
     /// Set if the instance has failed and is still closing its sessions: the time at which it exits.
     exits_at_ms: Option<u64>,
-    renewal: Option<LeaseRenewal>,
+    lease_renewal: Option<LeaseRenewal>,
     read_lease: ReadLease,
     /// The heartbeats in flight, each with its send time and the epoch that it reports.
     heartbeats: VecDeque<(u64, u64)>,
@@ -266,7 +266,8 @@ impl World {
             let mut takeover = Takeover::new(epoch, own_ms, read_lease_ms);
             #[cfg(feature = "injected-bugs")]
             takeover.inject_bug(self.bugs.protocol);
-            (self.instances[id].epoch, self.instances[id].stage) = (epoch, Stage::TakingOver(takeover));
+            (self.instances[id].epoch, self.instances[id].stage) =
+                (epoch, InstanceStage::TakingOver(takeover));
         }
     }
 
@@ -275,9 +276,10 @@ impl World {
         let asked = self.is_heartbeat_due().then(|| self.reachable_segments(id));
         let (instance, mut has_failed) = (&mut self.instances[id], false);
         if let Some(asked) = asked {
-            let epoch = if matches!(instance.stage, Stage::Writing) { instance.epoch.get() } else { 0 };
+            let epoch =
+                if matches!(instance.stage, InstanceStage::Writing) { instance.epoch.get() } else { 0 };
             instance.heartbeats.push_back((own_ms, epoch));
-            if matches!(instance.stage, Stage::TakingOver(_) | Stage::Writing) {
+            if matches!(instance.stage, InstanceStage::TakingOver(_) | InstanceStage::Writing) {
                 instance
                     .segment_responses
                     .extend(asked.into_iter().map(|segment| (segment, own_ms, self.sealed_epochs[segment])));
@@ -300,8 +302,10 @@ impl World {
             }
         }
         match instance.router_messages.pop_front_if(|_| self.rng.chance_permille(400)) {
-            Some(RouterMessage::Renewed(renewal)) => instance.renewal = Some(renewal),
-            Some(RouterMessage::Role(RoleChange::BecomeWriter(_))) => instance.stage = Stage::Appointed,
+            Some(RouterMessage::Renewed(renewal)) => instance.lease_renewal = Some(renewal),
+            Some(RouterMessage::Role(RoleChange::BecomeWriter(_))) => {
+                instance.stage = InstanceStage::Appointed
+            }
             Some(RouterMessage::Role(RoleChange::StepDown(_))) => has_failed = true,
             None => {}
         }
@@ -310,12 +314,12 @@ impl World {
         }
         match instance.stage {
             _ if instance.exits_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) => self.restart_instance(id),
-            Stage::Appointed if self.rng.chance_permille(200) => self.try_open_volume(id, own_ms),
-            Stage::TakingOver(takeover)
-                if instance.renewal.is_some_and(|renewal| takeover.is_complete(renewal)) =>
+            InstanceStage::Appointed if self.rng.chance_permille(200) => self.try_open_volume(id, own_ms),
+            InstanceStage::TakingOver(takeover)
+                if instance.lease_renewal.is_some_and(|renewal| takeover.is_complete(renewal)) =>
             {
                 (instance.stage, self.last_write_epoch) =
-                    (Stage::Writing, self.last_write_epoch.max(instance.epoch));
+                    (InstanceStage::Writing, self.last_write_epoch.max(instance.epoch));
             }
             _ => {}
         }
@@ -327,8 +331,8 @@ impl World {
         let runs = |since_ms: Option<u64>, lease_ms| {
             since_ms.is_some_and(|ms| own_ms < ms + usable_lease_ms(lease_ms))
         };
-        matches!(instance.stage, Stage::Writing)
-            && runs(instance.renewal.map(|renewal| renewal.heartbeat_sent_ms), LEASE_MS)
+        matches!(instance.stage, InstanceStage::Writing)
+            && runs(instance.lease_renewal.map(|renewal| renewal.heartbeat_sent_ms), LEASE_MS)
             && (self.machines.len() == 1 || runs(instance.read_lease.confirmed_ms(), READ_LEASE_MS))
     }
 

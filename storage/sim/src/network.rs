@@ -10,7 +10,7 @@ use crate::party::Endpoint;
 use crate::rng::Rng;
 
 /// The bandwidth of a link, before any slowdown.
-const BYTES_PER_US: u64 = 1000;
+const BANDWIDTH_BYTES_PER_US: u64 = 1000;
 
 /// A rule that blocks messages in one direction between two endpoints.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ pub struct Network {
     duplicate_permille: u64,
     delay_permille: u64,
     latency_us: u64,
-    slowdown: u64,
+    slowdown_factor: u64,
     /// For each direction of a slow link, the time until which it is busy with queued transfers of records or pages.
     busy_until_us: BTreeMap<(Endpoint, Endpoint), u64>,
     block_rules: Vec<BlockRule>,
@@ -59,7 +59,7 @@ impl Network {
             duplicate_permille: [0, 5, 30, 100][plan.strength(Fault::Duplicate) as usize],
             delay_permille: [0, 5, 20, 60][plan.strength(Fault::Delay) as usize],
             latency_us,
-            slowdown: plan.slowdown_factor,
+            slowdown_factor: plan.slowdown_factor,
             busy_until_us: BTreeMap::new(),
             block_rules: Vec::new(),
             next_block_id: 1,
@@ -74,29 +74,30 @@ impl Network {
     /// if any.
     pub fn choose_delays(&mut self, coverage: &mut Coverage) -> (Option<u64>, Option<u64>) {
         if self.rng.chance_permille(self.loss_permille) {
-            coverage.hit("message lost");
+            coverage.count_event("message lost");
             return (None, None);
         }
         let again = self.rng.chance_permille(self.duplicate_permille);
-        let first = self.latency();
+        let first = self.random_latency_us();
         if again {
-            coverage.hit("message duplicated");
+            coverage.count_event("message duplicated");
         }
-        (Some(first), again.then(|| self.latency()))
+        (Some(first), again.then(|| self.random_latency_us()))
     }
 
     /// Returns how long a transfer of records or pages takes to cross a slow link, including the wait behind earlier
     /// transfers. A writer's batches are not delayed, because they have their own limit.
     pub fn transfer_delay_us(&mut self, from: Endpoint, to: Endpoint, message: &Message, now_us: u64) -> u64 {
-        if self.slowdown == 1 || !is_bulk(message) || matches!(message, Message::Append(_)) {
+        if self.slowdown_factor == 1 || !is_bulk(message) || matches!(message, Message::Append(_)) {
             return 0;
         }
         let until_us = self.busy_until_us.entry((from, to)).or_default();
-        *until_us = now_us.max(*until_us) + message.to_bytes().len() as u64 * self.slowdown / BYTES_PER_US;
+        *until_us = now_us.max(*until_us)
+            + message.to_bytes().len() as u64 * self.slowdown_factor / BANDWIDTH_BYTES_PER_US;
         *until_us - now_us
     }
 
-    fn latency(&mut self) -> u64 {
+    fn random_latency_us(&mut self) -> u64 {
         let usual = self.rng.next_between(self.latency_us / 2, self.latency_us * 2);
         if self.rng.chance_permille(self.delay_permille) {
             usual * self.rng.next_between(10, 400)
@@ -136,7 +137,7 @@ impl Network {
         match self.block_rules.iter().find(is_blocked) {
             None => true,
             Some(block) => {
-                coverage.hit(if block.is_one_way {
+                coverage.count_event(if block.is_one_way {
                     "message blocked one way"
                 } else {
                     "message blocked by a partition"
@@ -155,7 +156,7 @@ impl Network {
     pub fn record_arrival(&mut self, from: Endpoint, to: Endpoint, number: u64, coverage: &mut Coverage) {
         let newest = self.last_delivered_numbers.entry((from, to)).or_default();
         if number < *newest {
-            coverage.hit("message overtaken");
+            coverage.count_event("message overtaken");
         }
         *newest = number.max(*newest);
     }

@@ -32,7 +32,7 @@ impl Endpoint {
     }
 
     /// Returns the endpoint that a sender ID identifies.
-    pub fn from_origin(origin: SenderId) -> Endpoint {
+    pub fn from_sender_id(origin: SenderId) -> Endpoint {
         let (kind, at) = (origin.get() / IDS_PER_ENDPOINT_KIND, origin.get() % IDS_PER_ENDPOINT_KIND);
         match kind {
             0 => Endpoint::Compute(VolumeEpoch::new(at)),

@@ -93,7 +93,7 @@ fn floors_at_lsn(lsn: Lsn) -> RetentionHorizons {
 
 impl Reader {
     /// Checks the state that a query on this reader would see at LSN `at`.
-    fn check(&self, log: &Log, at: Lsn) -> Result<(), String> {
+    fn check_visible_state(&self, log: &Log, at: Lsn) -> Result<(), String> {
         ensure(at <= log.vdl, "a reader shows what is not durable")?;
         ensure(
             log.vacuum_records.range(..=at).all(|(_, spared)| *spared <= self.oldest_snapshot_lsn),
@@ -117,7 +117,7 @@ impl Reader {
                 let applied = self.pages.get_mut(&record.page_id()).map(|page| apply(page, record));
                 applied.transpose().map_err(|error| error.to_string())?;
             }
-            self.check(log, mtr[mtr.len() - 1].lsn())?;
+            self.check_visible_state(log, mtr[mtr.len() - 1].lsn())?;
         }
         let read_point = self.fetches.values().copied().fold(*vdl, Lsn::min);
         self.reports.push_back(RetentionHorizons { read_point, ..floors_at_lsn(self.oldest_snapshot_lsn) });
@@ -134,7 +134,7 @@ impl Reader {
             self.core.begin_fetch(id);
             self.fetches.insert(id, self.core.applied_lsn());
         }
-        self.check(log, self.core.applied_lsn())
+        self.check_visible_state(log, self.core.applied_lsn())
     }
 }
 
@@ -142,8 +142,8 @@ struct World {
     #[cfg_attr(not(feature = "injected-bugs"), expect(dead_code, reason = "bug only"))]
     bugs: SimBugs,
     rng: Rng,
-    log: Log,
-    roster: ReaderRegistry,
+    model_log: Log,
+    reader_registry: ReaderRegistry,
     streamed_lsn: Lsn,
     readers: BTreeMap<u64, Reader>,
     /// Readers that the writer no longer tracks, and that are waiting for the next writer.
@@ -154,14 +154,14 @@ impl World {
     /// Simulates a new writer. It truncates the records that are not durable, and sends the readers the durable records
     /// that they lack, from the storage nodes.
     fn change_writer(&mut self, now_ms: u64) -> Result<(), String> {
-        let log = &mut self.log;
+        let log = &mut self.model_log;
         log.records.retain(|lsn, _| *lsn <= log.vdl);
         log.barriers.retain(|lsn| *lsn <= log.vdl);
         log.vacuum_records.retain(|lsn, _| *lsn <= log.vdl);
-        (self.roster, self.streamed_lsn) =
+        (self.reader_registry, self.streamed_lsn) =
             (ReaderRegistry::new(floors_at_lsn(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
         #[cfg(feature = "injected-bugs")]
-        self.roster.inject_bug(self.bugs.protocol);
+        self.reader_registry.inject_bug(self.bugs.protocol);
         let is_kept = |reader: &Reader| reader.core.applied_lsn() >= log.read_floor;
         ensure(self.readers.values().all(is_kept), "the nodes have dropped a reader's next records")?;
         // Nodes may still have the records below the read floor, although they serve no pages there.
@@ -176,7 +176,7 @@ impl World {
         self.readers.retain(|_, reader| may_bridge(reader));
         self.untracked_readers.extend(self.readers.extract_if(.., |_, _| self.rng.chance_permille(200)));
         for (id, reader) in &mut self.readers {
-            self.roster.add_existing_reader(*id, now_ms);
+            self.reader_registry.add_existing_reader(*id, now_ms);
             reader.frames = [(log.records_between(reader.core.applied_lsn(), log.vdl), log.vdl)].into();
             reader.reports.clear();
         }
@@ -184,20 +184,21 @@ impl World {
     }
 
     fn stream_records(&mut self, now_ms: u64) {
-        let frame = (self.log.records_between(self.streamed_lsn, self.log.vdl), self.log.vdl);
+        let frame =
+            (self.model_log.records_between(self.streamed_lsn, self.model_log.vdl), self.model_log.vdl);
         self.readers.values_mut().for_each(|reader| reader.frames.push_back(frame.clone()));
         self.streamed_lsn = frame.1;
-        self.roster.on_streamed(floors_at_lsn(frame.1), frame.0.len() as u64);
-        for id in self.roster.readers_to_evict(now_ms) {
-            self.roster.remove(id);
+        self.reader_registry.on_streamed(floors_at_lsn(frame.1), frame.0.len() as u64);
+        for id in self.reader_registry.readers_to_evict(now_ms) {
+            self.reader_registry.remove(id);
             self.untracked_readers.extend(self.readers.remove_entry(&id));
         }
-        self.log.read_floor = self.log.read_floor.max(self.roster.horizons().read_point);
+        self.model_log.read_floor = self.model_log.read_floor.max(self.reader_registry.horizons().read_point);
     }
 
     fn step_reader(&mut self, id: u64, now_ms: u64) -> Result<(), String> {
         let reader = self.readers.entry(id).or_insert_with(|| {
-            self.roster.add_new_reader(id, now_ms);
+            self.reader_registry.add_new_reader(id, now_ms);
             let (pages, fetches, frames, reports, paused_until_ms) = Default::default();
             Reader {
                 core: ReaderCore::new(self.streamed_lsn),
@@ -211,7 +212,7 @@ impl World {
         });
         #[cfg(feature = "injected-bugs")]
         reader.core.inject_bug(self.bugs.protocol);
-        let log = &self.log;
+        let log = &self.model_log;
         match self.rng.next_below(200) {
             _ if now_ms < reader.paused_until_ms => {}
             0 => reader.paused_until_ms = now_ms + self.rng.next_between(1, 2 * TIMEOUT_MS),
@@ -233,7 +234,7 @@ impl World {
                 .reports
                 .pop_front()
                 .into_iter()
-                .for_each(|floors| self.roster.on_report(id, floors, now_ms)),
+                .for_each(|floors| self.reader_registry.on_report(id, floors, now_ms)),
             130..140 => reader.oldest_snapshot_lsn = reader.core.applied_lsn(),
             _ => reader.cycle_page(PageId::new(self.rng.next() % PAGE_COUNT), log)?,
         }
@@ -246,13 +247,13 @@ impl World {
 /// # Errors
 /// Describes the first violated invariant.
 pub fn run_readers(seed: u64, bugs: SimBugs) -> Result<(), String> {
-    let (rng, roster) =
+    let (rng, reader_registry) =
         (Rng::new(seed, 0), ReaderRegistry::new(RetentionHorizons::default(), TIMEOUT_MS, MAX_LAG_BYTES));
     let mut world = World {
         bugs,
         rng,
-        roster,
-        log: Log::default(),
+        reader_registry,
+        model_log: Log::default(),
         streamed_lsn: Lsn::ZERO,
         readers: BTreeMap::new(),
         untracked_readers: BTreeMap::new(),
@@ -263,28 +264,28 @@ pub fn run_readers(seed: u64, bugs: SimBugs) -> Result<(), String> {
             1..40 => {
                 let first = world.rng.next() % PAGE_COUNT;
                 for left in (0..world.rng.next_between(1, 3)).rev() {
-                    world.log.append(
+                    world.model_log.append(
                         PageId::new((first + left) % PAGE_COUNT),
                         if left == 0 { RecordFlags::CPL } else { RecordFlags::NONE },
                     );
                 }
             }
-            40..60 => world.log.vdl = world.log.last_lsn(),
+            40..60 => world.model_log.vdl = world.model_log.last_lsn(),
             60..80 => world.stream_records(now_ms),
-            80..82 if world.roster.take_barrier_request() => {
-                world.log.append(PageId::new(0), RecordFlags::CPL);
-                world.log.barriers.insert(world.log.last_lsn());
-                world.roster.on_barrier_logged();
+            80..82 if world.reader_registry.take_barrier_request() => {
+                world.model_log.append(PageId::new(0), RecordFlags::CPL);
+                world.model_log.barriers.insert(world.model_log.last_lsn());
+                world.reader_registry.on_barrier_logged();
             }
             82..90 => {
-                world.log.append(PageId::new(0), RecordFlags::CPL);
+                world.model_log.append(PageId::new(0), RecordFlags::CPL);
                 world
-                    .log
+                    .model_log
                     .vacuum_records
-                    .insert(world.log.last_lsn(), world.roster.vacuum_horizons().snapshot_lsn);
+                    .insert(world.model_log.last_lsn(), world.reader_registry.vacuum_horizons().snapshot_lsn);
             }
             other => world.step_reader(other % 3, now_ms)?,
         }
     }
-    ensure(world.log.read_floor > Lsn::ZERO, "the floor has never moved")
+    ensure(world.model_log.read_floor > Lsn::ZERO, "the floor has never moved")
 }

@@ -23,7 +23,7 @@ pub enum Script {
     /// A writer's quorum in one protection group depends on a node with a slow disk. The next recovery seals that node
     /// while it is still flushing records, and also seals two nodes that have none of those records. The writer is not
     /// notified.
-    SealedWhileSlow,
+    SealedWhileDiskIsSlow,
     /// Two nodes stop receiving a protection group's records, a third pauses, and a fourth loses its disk. The third
     /// resumes once a new segment has begun to replace the lost one. The next recovery reaches that new segment and the
     /// two lagging nodes.
@@ -67,7 +67,7 @@ impl Script {
     pub const ALL: &'static [Script] = &[
         Script::WipedWhileTwoLag,
         Script::ThreeThreePartition,
-        Script::SealedWhileSlow,
+        Script::SealedWhileDiskIsSlow,
         Script::ReplacedWhileOnePauses,
         Script::FullSegmentsDown,
         Script::FastestSegmentsUnresponsive,
@@ -99,7 +99,7 @@ impl Script {
         match self {
             Script::WipedWhileTwoLag => "wiped-while-two-lag",
             Script::ThreeThreePartition => "three-and-three",
-            Script::SealedWhileSlow => "sealed-while-slow",
+            Script::SealedWhileDiskIsSlow => "sealed-while-slow",
             Script::ReplacedWhileOnePauses => "replaced-while-one-pauses",
             Script::FullSegmentsDown => "full-segments-away",
             Script::FastestSegmentsUnresponsive => "leaders-fall-silent",
@@ -138,14 +138,14 @@ impl World {
         }
         assert!(self.writer_epoch().is_some(), "nothing is wrong, and the volume does not open");
         match script {
-            Script::WipedWhileTwoLag => self.wiped_while_two_lag(),
+            Script::WipedWhileTwoLag => self.wipe_node_while_two_lag(),
             Script::ThreeThreePartition => self.three_three_partition(),
-            Script::SealedWhileSlow => self.sealed_while_slow(),
-            Script::ReplacedWhileOnePauses => self.replaced_while_one_pauses(),
+            Script::SealedWhileDiskIsSlow => self.seal_while_disk_is_slow(),
+            Script::ReplacedWhileOnePauses => self.replace_segment_while_node_pauses(),
             Script::FullSegmentsDown => self.full_segments_down(),
             Script::FastestSegmentsUnresponsive => self.fastest_segments_unresponsive(),
-            Script::DeposedWhileReplacing => self.deposed_while_replacing(),
-            Script::ZonePlusOneLost => self.zone_plus_one_lost(),
+            Script::DeposedWhileReplacing => self.depose_writer_during_replacement(),
+            Script::ZonePlusOneLost => self.lose_zone_plus_one_node(),
             Script::ThreeAbandonedNodesReturn => self.three_abandoned_nodes_return(),
             Script::FourAbandonedNodesReturn => self.four_abandoned_nodes_return(),
             Script::SparesTakeOver => self.spares_take_over(),
@@ -174,7 +174,7 @@ impl World {
         }
     }
 
-    fn wiped_while_two_lag(&mut self) {
+    fn wipe_node_while_two_lag(&mut self) {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let all: Vec<Endpoint> = (0..self.host_states.len()).map(Endpoint::Host).collect();
         let lag = self.network.new_block_id();
@@ -210,7 +210,7 @@ impl World {
         self.run_for_duration(100_000);
     }
 
-    fn sealed_while_slow(&mut self) {
+    fn seal_while_disk_is_slow(&mut self) {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let [slow, without @ ..] = UP_TO_DATE_HOSTS;
         let all: Vec<Endpoint> = (0..self.host_states.len()).map(Endpoint::Host).collect();
@@ -239,7 +239,7 @@ impl World {
         self.network.unblock(apart);
     }
 
-    fn replaced_while_one_pauses(&mut self) {
+    fn replace_segment_while_node_pauses(&mut self) {
         let writer = Endpoint::Compute(self.writer_epoch().expect("it was looked at"));
         let [.., paused] = UP_TO_DATE_HOSTS;
         let ahead: Vec<Endpoint> = UP_TO_DATE_HOSTS.into_iter().map(Endpoint::Host).chain([writer]).collect();

@@ -15,9 +15,9 @@ use crate::party::Endpoint;
 use crate::world::{Event, NODE_COUNT, World, ZONE_COUNT};
 
 /// The number of frequently changed pages in each protection group, in runs where the other pages rarely change.
-const HOT_PAGES: u64 = 4;
+const HOT_PAGES_PER_GROUP: u64 = 4;
 /// The share of changes, per thousand, that may go to any page rather than only to a hot one.
-const COLD_PERMILLE: u64 = 50;
+const COLD_PAGE_PERMILLE: u64 = 50;
 
 impl World {
     /// Starts the hosts and creates the segments of all groups, without faults.
@@ -75,7 +75,7 @@ impl World {
             self.schedule(delay_us, Event::ClockStep { host });
         }
         self.schedule(0, Event::EnsureWriter);
-        self.schedule(10_000, Event::Probe);
+        self.schedule(10_000, Event::ProbeRecordChains);
         for fault in Fault::ALL {
             if let Some(mean_us) = self.plan.mean_interval_us(*fault) {
                 let delay_us = self.fault_rng.next_interval(mean_us);
@@ -152,10 +152,10 @@ impl World {
     }
 
     /// Handles a compute process's periodic tick, which comes every few round trips.
-    pub(crate) fn tick(&mut self, epoch: VolumeEpoch) {
+    pub(crate) fn tick_compute(&mut self, epoch: VolumeEpoch) {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         self.computes[at].tick();
-        self.tick_members(at);
+        self.tick_membership(at);
         if let RecoveryState::Undecidable(why @ DecisionError::Contradiction(_)) =
             self.computes[at].recovery_state()
         {
@@ -177,10 +177,10 @@ impl World {
         let pages = self.pages_to_change();
         let padding = self.rng.next_below(self.config.max_padding_bytes + 1);
         if !self.is_healing && self.computes[at].append(&pages, padding, &mut self.ground_truth) {
-            self.coverage.hit("mini-transaction appended");
+            self.coverage.count_event("mini-transaction appended");
             let newest = self.computes.iter().filter(|c| c.writer.is_some()).map(|c| c.epoch).max();
             if newest > Some(epoch) {
-                self.coverage.hit("zombie appended after being overtaken");
+                self.coverage.count_event("zombie appended after being overtaken");
             }
             if self.trace.is_on() {
                 let next = self.computes[at].writer.as_ref().map(|w| w.next_lsn());
@@ -201,9 +201,9 @@ impl World {
     fn pages_to_change(&mut self) -> Vec<PageId> {
         let mut pages = self.random_pages();
         if self.plan.has_cold_pages {
-            for page in pages.iter_mut().filter(|_| !self.rng.chance_permille(COLD_PERMILLE)) {
+            for page in pages.iter_mut().filter(|_| !self.rng.chance_permille(COLD_PAGE_PERMILLE)) {
                 let within = page.get() % self.config.segment_pages;
-                *page = PageId::new(page.get() - within + within % HOT_PAGES);
+                *page = PageId::new(page.get() - within + within % HOT_PAGES_PER_GROUP);
             }
             pages.sort();
             pages.dedup();
@@ -224,7 +224,7 @@ impl World {
         let Some(segment) = self.rng.pick(&all).copied() else { return };
         let to = Address { pg, segment };
         let Some(host) = self.host_of_segment(to) else { return };
-        if let Some(message) = self.computes[at].read(to, page, &mut self.rng) {
+        if let Some(message) = self.computes[at].build_read_request(to, page, &mut self.rng) {
             self.send(Endpoint::Compute(epoch), Endpoint::Host(host), message);
         }
     }

@@ -188,7 +188,7 @@ impl StoreSimulation {
         };
         match done {
             _ if self.machine.is_killed.take() => {
-                self.coverage.hit(if was_migrating { "killed while migrating" } else { killed });
+                self.coverage.count_event(if was_migrating { "killed while migrating" } else { killed });
                 (self.slow_read, self.store) = (None, self.open().await?.into());
                 if self.store.applied_lsn(SEGMENT) == next.applied_lsn {
                     self.model = next;
@@ -197,7 +197,7 @@ impl StoreSimulation {
             }
             Ok(()) => self.model = next,
             Err(StoreError::Full) => {
-                self.coverage.hit(if was_migrating { "full while migrating" } else { "disk full" });
+                self.coverage.count_event(if was_migrating { "full while migrating" } else { "disk full" });
                 self.check_space().await?;
             }
             Err(error) => return Err(error.into()),
@@ -232,7 +232,7 @@ impl StoreSimulation {
                     b"it rots!",
                 );
                 self.model.corrupted_pages.insert(id);
-                self.coverage.hit(if self.store.is_migrating() {
+                self.coverage.count_event(if self.store.is_migrating() {
                     "rot while migrating"
                 } else {
                     "sector rotted"
@@ -357,7 +357,7 @@ impl StoreSimulation {
         }
         self.model.corrupted_pages.extend(ids);
         match self.open().await {
-            Err(StoreError::Lost(_)) => self.coverage.hit("index rotted"),
+            Err(StoreError::Lost(_)) => self.coverage.count_event("index rotted"),
             store => {
                 self.store = store?.into();
                 self.store.sweep_step(u64::MAX).await?;

@@ -149,7 +149,7 @@ struct Model {
     /// The arrival time of each write's acknowledgement, and the write's end LSN.
     acknowledgements: VecDeque<(u64, u64)>,
     /// The start time of each small transaction, and the end LSN of its commit.
-    commits: VecDeque<(u64, u64)>,
+    small_commits: VecDeque<(u64, u64)>,
     next_commit_us: u64,
     latencies_us: Vec<u64>,
 }
@@ -222,7 +222,7 @@ impl Model {
             if self.throttle.is_active() {
                 self.throttle.on_send(self.now_us, self.backlog());
             }
-            self.commits.push_back((self.next_commit_us, self.appended_lsn));
+            self.small_commits.push_back((self.next_commit_us, self.appended_lsn));
             self.next_commit_us +=
                 self.rng.next_between(SMALL_COMMIT_INTERVAL_US / 2, SMALL_COMMIT_INTERVAL_US * 3 / 2);
         }
@@ -248,7 +248,7 @@ impl Model {
                 self.throttle.on_durable(self.now_us, Lsn::new(vdl), Lsn::new(self.last_commit_lsn));
             }
         }
-        while let Some((begun_us, _)) = self.commits.pop_front_if(|(_, end)| *end <= self.vdl) {
+        while let Some((begun_us, _)) = self.small_commits.pop_front_if(|(_, end)| *end <= self.vdl) {
             self.latencies_us.push(self.now_us - begun_us);
         }
         self.archived_lsn =
@@ -303,7 +303,7 @@ pub fn run_throttling(seed: u64, bugs: SimBugs) -> Result<(), String> {
         disk_busy_until_us: 0,
         cpu_busy_until_us: 0,
         acknowledgements: VecDeque::new(),
-        commits: VecDeque::new(),
+        small_commits: VecDeque::new(),
         next_commit_us: 0,
         latencies_us: Vec::new(),
     };

@@ -83,7 +83,7 @@ impl fmt::Display for MessageSummary<'_> {
             Message::Append(m) => {
                 write!(f, "Append e{} vdl {} tail {}", m.epochs.volume, m.vdl, m.pg_tail)?;
                 match &m.batch {
-                    Some(b) => write!(f, " records {}..{}", b.summary().first(), b.summary().last()),
+                    Some(b) => write!(f, " records {}..{}", b.summary().first_lsn(), b.summary().last_lsn()),
                     None => f.write_str(" positions only"),
                 }
             }
@@ -118,12 +118,19 @@ impl fmt::Display for MessageSummary<'_> {
             Message::CreateSegment(m) => write!(f, "CreateSegment e{}", m.volume_epoch),
             Message::FetchRecords(m) => write!(f, "FetchRecords {}..{}", m.after_lsn, m.upto_lsn),
             Message::Records(m) => match &m.batch {
-                Some(b) => write!(f, "Records {}..{}", b.summary().first(), b.summary().last()),
+                Some(b) => write!(f, "Records {}..{}", b.summary().first_lsn(), b.summary().last_lsn()),
                 None => f.write_str("Records none"),
             },
             Message::GapFill(m) => {
                 let b = m.batch.summary();
-                write!(f, "GapFill e{} {:?} records {}..{}", m.epochs.volume, m.source, b.first(), b.last())
+                write!(
+                    f,
+                    "GapFill e{} {:?} records {}..{}",
+                    m.epochs.volume,
+                    m.source,
+                    b.first_lsn(),
+                    b.last_lsn()
+                )
             }
             Message::GapRequest(m) => {
                 write!(f, "GapRequest e{} from s{} above {}", m.epochs.volume, m.from, m.scl)

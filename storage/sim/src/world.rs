@@ -59,7 +59,7 @@ pub(crate) enum Event {
     ClockStep {
         host: usize,
     },
-    Probe,
+    ProbeRecordChains,
     /// Starts a compute process unless one is already writing or recovering.
     EnsureWriter,
     InjectFault(Fault),
@@ -93,7 +93,7 @@ pub(crate) struct HostState {
 /// The complete state of one simulation run.
 pub struct World {
     pub(crate) now_us: u64,
-    queue: BinaryHeap<Reverse<(u64, u64)>>,
+    event_queue: BinaryHeap<Reverse<(u64, u64)>>,
     events: BTreeMap<u64, Event>,
     next_sequence: u64,
     pub(crate) rng: Rng,
@@ -156,7 +156,7 @@ impl World {
         let store_faults = if plan.is_scripted { StoreFaults::default() } else { StoreFaults::UNRELIABLE };
         World {
             now_us: 0,
-            queue: BinaryHeap::new(),
+            event_queue: BinaryHeap::new(),
             events: BTreeMap::new(),
             next_sequence: 1,
             rng: Rng::new(seed, 4),
@@ -211,7 +211,7 @@ impl World {
 
     pub(crate) fn schedule(&mut self, delay_us: u64, event: Event) {
         let number = self.next_sequence_number();
-        self.queue.push(Reverse((self.now_us + delay_us, number)));
+        self.event_queue.push(Reverse((self.now_us + delay_us, number)));
         self.events.insert(number, event);
     }
 
@@ -222,15 +222,15 @@ impl World {
 
     /// Handles events until the given time.
     pub(crate) fn run_until(&mut self, end_us: u64) {
-        while let Some(Reverse((at_us, number))) = self.queue.peek().copied() {
+        while let Some(Reverse((at_us, number))) = self.event_queue.peek().copied() {
             if at_us > end_us {
                 break;
             }
-            self.queue.pop();
+            self.event_queue.pop();
             self.now_us = at_us;
             self.events_handled += 1;
             let event = self.events.remove(&number).expect("a queued event exists");
-            self.serve_store();
+            self.poll_metadata_store();
             self.handle(event);
         }
         self.now_us = end_us;
@@ -247,10 +247,10 @@ impl World {
                 self.host_states[host].is_paused = false;
                 self.run_host(host);
             }
-            Event::Tick { epoch } => self.tick(epoch),
+            Event::Tick { epoch } => self.tick_compute(epoch),
             Event::WorkloadStep { epoch } => self.run_workload_step(epoch),
             Event::ClockStep { host } => self.step_clock(host),
-            Event::Probe => self.probe(),
+            Event::ProbeRecordChains => self.probe_record_chains(),
             Event::EnsureWriter => self.ensure_writer(),
             Event::InjectFault(fault) => self.inject_fault(fault),
             Event::Unblock(id) => self.network.unblock(id),
@@ -308,7 +308,7 @@ impl World {
             let (boot_number, slowness) = (place.boot_number, place.flush_slowdown_factor);
             let usual = self.rng.next_between(self.config.flush_us / 2, self.config.flush_us * 2);
             if slowness > 1 {
-                self.coverage.hit("slow host flushed");
+                self.coverage.count_event("slow host flushed");
             }
             self.schedule(usual * slowness, Event::Flushed { host, boot_number });
         }
@@ -338,10 +338,10 @@ impl World {
         let has_failed_often = place.start_count > 400;
         let is_unusable = matches!(ended, ExitReason::Failed(redoubt_node::ShardError::Unusable(_)));
         assert!(place.is_damaged || !is_unusable, "host {host} cannot be opened: {ended:?}");
-        self.coverage.hit("host process ended by a failure");
+        self.coverage.count_event("host process ended by a failure");
         self.kill_host(host);
         if self.host_states[host].is_damaged && (is_unusable || has_failed_often) {
-            self.coverage.hit("host lost for good by rot");
+            self.coverage.count_event("host lost for good by rot");
             self.host_states[host].is_dead = true;
         } else {
             let delay_us = self.rng.next_between(5_000, 50_000);
@@ -353,7 +353,7 @@ impl World {
     pub(crate) fn kill_host(&mut self, host: usize) {
         let seed = self.fault_rng.next();
         if self.host_states[host].host.pending_flushes() > 0 {
-            self.coverage.hit("host killed with writes in flight");
+            self.coverage.count_event("host killed with writes in flight");
         }
         let place = &mut self.host_states[host];
         place.host.kill(seed);
@@ -403,11 +403,11 @@ impl World {
         };
         if is_damage {
             assert!(self.host_states[host].is_damaged, "host {host} has a sound disk, and says {message:?}");
-            self.coverage.hit("segment found damaged");
+            self.coverage.count_event("segment found damaged");
         }
-        let to = Endpoint::from_origin(to);
+        let to = Endpoint::from_sender_id(to);
         match to {
-            Endpoint::StatusPoller(_) => self.on_status(&message),
+            Endpoint::StatusPoller(_) => self.on_segment_status(&message),
             Endpoint::RecordChecker(_) => self.on_probe_response(host, &message),
             Endpoint::Host(_) | Endpoint::Compute(_) => self.send(Endpoint::Host(host), to, message),
         }
@@ -438,10 +438,10 @@ impl World {
             Endpoint::Host(host) => {
                 if self.host_states[host].host.is_up() {
                     if matches!(message, Message::GapFill(_)) && matches!(from, Endpoint::Host(_)) {
-                        self.coverage.hit("gap filled by a peer");
+                        self.coverage.count_event("gap filled by a peer");
                     }
                     if matches!(message, Message::Images(_)) {
-                        self.coverage.hit("pages given in the place of records");
+                        self.coverage.count_event("pages given in the place of records");
                     }
                     self.host_states[host].host.deliver(from.to_origin(), message);
                     self.run_host(host);
@@ -468,12 +468,12 @@ impl World {
                 }
             }
             MessageOutcome::Fenced => {
-                self.coverage.hit("writer fenced");
+                self.coverage.count_event("writer fenced");
                 self.trace_major(&Endpoint::Compute(epoch), format_args!("is fenced, and ends"));
                 self.computes[at].is_alive = false;
             }
-            MessageOutcome::ReadVerified => self.coverage.hit("page read and compared"),
-            MessageOutcome::ReadRejected(why) => self.coverage.hit(why),
+            MessageOutcome::ReadVerified => self.coverage.count_event("page read and compared"),
+            MessageOutcome::ReadRejected(why) => self.coverage.count_event(why),
         }
         self.poll_compute(at);
     }
@@ -490,7 +490,7 @@ impl World {
             && self.computes[at]
                 .check_recovery_progress(&mut self.ground_truth, self.config.slow_segment_buffer_bytes)
         {
-            self.coverage.hit("volume opened");
+            self.coverage.count_event("volume opened");
             self.on_volume_opened(at);
         }
         self.send_writer_messages(epoch);

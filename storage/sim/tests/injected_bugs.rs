@@ -90,12 +90,12 @@ fn state_machine_bugs_are_caught() {
     // These bugs need several faults to coincide.
     let by_scripts = [
         (InjectedBug::AckAtReadQuorum, Script::ThreeThreePartition),
-        (InjectedBug::ReportBeforeSeal, Script::SealedWhileSlow),
-        (InjectedBug::EpochCheckedOnlyAtReceipt, Script::SealedWhileSlow),
+        (InjectedBug::ReportBeforeSeal, Script::SealedWhileDiskIsSlow),
+        (InjectedBug::EpochCheckedOnlyAtReceipt, Script::SealedWhileDiskIsSlow),
         (InjectedBug::JoiningSegmentCountsEarly, Script::WipedWhileTwoLag),
         (InjectedBug::TransferCommittedEarly, Script::WipedWhileTwoLag),
         (InjectedBug::PgclPassesJoinLsn, Script::ReplacedWhileOnePauses),
-        (InjectedBug::TrailingSegmentsSkipped, Script::FastestSegmentsUnresponsive),
+        (InjectedBug::SlowerSegmentsSkipped, Script::FastestSegmentsUnresponsive),
         (InjectedBug::TrimAfterOneFullSegment, Script::FullSegmentsDown),
         (InjectedBug::ImagesUsedAfterTrimming, Script::FullSegmentsDown),
     ];

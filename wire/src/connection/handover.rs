@@ -29,7 +29,7 @@ impl<S: Transport> Connection<S> {
 
     /// Hands the connection over to the next instance, or tells the client why that is not possible.
     pub(super) async fn hand_over(mut self) {
-        if self.handover.is_drained() {
+        if self.handover.must_drain() {
             return self.close_drained_connection().await;
         }
         let mut moved = match self.handover_support.and_then(|()| self.session.export_for_move()) {
@@ -85,7 +85,7 @@ impl<S: Transport> Connection<S> {
 
     /// Prepares a connection that was handed over to this instance, and wakes it. Notifications may have been queued
     /// for it before it could be woken.
-    pub(crate) fn resume(&mut self) {
+    pub(crate) fn resume_after_handover(&mut self) {
         self.install_notice_callback();
         self.output.input().wakeup.raise();
     }

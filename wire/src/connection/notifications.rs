@@ -1,7 +1,7 @@
 //! Sends notifications to a listening client in batches. Notifications that the client has not accepted yet stay in the
 //! server's queue.
 
-use super::{Connection, MAX_RETAINED_BYTES};
+use super::{Connection, MAX_RETAINED_BUFFER_BYTES};
 use crate::handover::Transport;
 use redoubt_error::PgResult;
 use redoubt_session::QueuePosition;
@@ -20,8 +20,8 @@ impl<S: Transport> Connection<S> {
     #[cold]
     pub(super) fn append_notifications(&mut self, end: QueuePosition) -> PgResult<()> {
         while self.session.deliver_notifications(end, &mut self.output) {
-            if self.output.pending_bytes() >= MAX_RETAINED_BYTES {
-                self.output.drain()?;
+            if self.output.pending_bytes() >= MAX_RETAINED_BUFFER_BYTES {
+                self.output.flush_blocking()?;
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The maximum number of sessions that a handover report lists by name for each reason why sessions were not moved. The
 /// server log lists all of them.
-const NAMES_PER_REASON: usize = 10;
+const MAX_SESSIONS_LISTED_PER_REASON: usize = 10;
 
 /// A report on which sessions were handed over and which ended when an instance stepped down as the writer.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ pub struct HandoverManifest {
 }
 
 impl HandoverManifest {
-    fn awaits_listeners(&self) -> bool {
+    fn has_listening_sessions(&self) -> bool {
         self.listeners.unwrap_or(self.sessions) > 0
     }
 }
@@ -54,7 +54,7 @@ impl HandoverManifest {
 #[derive(Default)]
 pub(crate) struct HandoverReceiver {
     expected_manifest: Mutex<Option<HandoverManifest>>,
-    changed: Condvar,
+    state_changed: Condvar,
 }
 
 impl HandoverReport {
@@ -62,7 +62,7 @@ impl HandoverReport {
         tracing::info!(%session, reason, "a session could not move");
         let ended = self.ended.entry(reason.into()).or_default();
         ended.count += 1;
-        ended.names.extend((ended.count <= NAMES_PER_REASON).then_some(session));
+        ended.names.extend((ended.count <= MAX_SESSIONS_LISTED_PER_REASON).then_some(session));
     }
 }
 
@@ -77,7 +77,7 @@ impl HandoverReceiver {
             _ => instance.freeze_advisory_locks(),
         }
         match &manifest {
-            Some(manifest) if manifest.awaits_listeners() => instance.retain_notifications(),
+            Some(manifest) if manifest.has_listening_sessions() => instance.retain_notifications(),
             _ => instance.release_notifications(),
         }
         // Without this, a server that has no router would number its process IDs from 1 again.
@@ -85,7 +85,7 @@ impl HandoverReceiver {
             instance.seed_process_ids(*number);
         }
         *expected = manifest;
-        self.changed.notify_all();
+        self.state_changed.notify_all();
     }
 
     /// Resumes a handed-over session and counts it in the handover report. A session that holds advisory locks or has
@@ -104,7 +104,7 @@ impl HandoverReceiver {
         let mut expected = self.expected_manifest.lock();
         let manifest = expected.as_mut().filter(|manifest| Some(manifest.number) == number);
         let is_in_time = |manifest: &HandoverManifest| {
-            (!holds_locks || manifest.lock_holders > 0) && (!listens || manifest.awaits_listeners())
+            (!holds_locks || manifest.lock_holders > 0) && (!listens || manifest.has_listening_sessions())
         };
         let Some(manifest) = manifest.filter(|manifest| is_in_time(manifest)) else {
             return if holds_locks {
@@ -131,10 +131,10 @@ impl HandoverReceiver {
             instance.thaw_advisory_locks();
         }
         manifest.listeners = manifest.listeners.map(|count| count.saturating_sub(usize::from(listens)));
-        if !manifest.awaits_listeners() {
+        if !manifest.has_listening_sessions() {
             instance.release_notifications();
         }
-        self.changed.notify_all();
+        self.state_changed.notify_all();
         session
     }
 
@@ -148,7 +148,7 @@ impl HandoverReceiver {
     ) -> Option<HandoverReport> {
         let mut expected = self.expected_manifest.lock();
         while expected.as_ref().is_some_and(|now| now.number == manifest.number && now.sessions > 0)
-            && !self.changed.wait_for(&mut expected, timeout).timed_out()
+            && !self.state_changed.wait_for(&mut expected, timeout).timed_out()
         {}
         let HandoverManifest { sessions, mut report, .. } =
             expected.take_if(|now| now.number == manifest.number)?;

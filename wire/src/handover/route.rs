@@ -9,17 +9,17 @@ pub(super) struct Route {
     /// The routers that have forwarded the connection to another machine. Each handover of the session can add a
     /// router.
     pub(super) routers: BTreeSet<u16>,
-    pub(super) is_drained: AtomicBool,
+    pub(super) must_drain: AtomicBool,
 }
 
 impl Handover {
     /// Marks for draining the current connections that pass through `router`, or all connections if it is `None`.
     /// Returns whether there are any.
-    pub(crate) fn drain(&self, router: Option<u16>) -> bool {
+    pub(crate) fn drain_connections(&self, router: Option<u16>) -> bool {
         let mut is_any = false;
         for route in self.routes.lock().values() {
             if router.is_none_or(|router| route.routers.contains(&router)) {
-                route.is_drained.store(true, Ordering::SeqCst);
+                route.must_drain.store(true, Ordering::SeqCst);
                 is_any = true;
             }
         }
@@ -29,8 +29,8 @@ impl Handover {
 
 impl HandoverHandle {
     #[inline]
-    pub(crate) fn is_drained(&self) -> bool {
-        self.1.is_drained.load(Ordering::SeqCst)
+    pub(crate) fn must_drain(&self) -> bool {
+        self.1.must_drain.load(Ordering::SeqCst)
     }
 
     pub(crate) fn routers(&self) -> BTreeSet<u16> {

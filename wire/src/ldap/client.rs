@@ -62,7 +62,7 @@ impl Client {
             LdapBindRequest { version: 3, dn: name.into(), cred: LdapBindCred::Simple(String::new()) };
         let mut message = self.build_message(LdapOp::BindRequest(request));
         // A password is bytes in any encoding (RFC 4511, section 4.2), but `ldap3_proto` takes only UTF-8.
-        set_last_value(&mut message, password);
+        set_last_field_value(&mut message, password);
         self.write(message).await?;
         let LdapOp::BindResponse(response) = self.receive().await? else {
             return Err(unexpected_response_error());
@@ -141,10 +141,10 @@ impl Client {
     }
 }
 
-fn set_last_value(element: &mut StructureTag, value: &[u8]) {
+fn set_last_field_value(element: &mut StructureTag, value: &[u8]) {
     match &mut element.payload {
         PL::P(bytes) => *bytes = value.into(),
-        PL::C(elements) => set_last_value(elements.last_mut().expect("a request has fields"), value),
+        PL::C(elements) => set_last_field_value(elements.last_mut().expect("a request has fields"), value),
     }
 }
 

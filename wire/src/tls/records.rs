@@ -52,7 +52,7 @@ pub(crate) struct MovedTls {
 #[derive(Default, PartialEq)]
 struct PartialMessages {
     /// The level (first byte) of an alert whose second byte has not arrived yet.
-    alert_level: Option<u8>,
+    partial_alert_level: Option<u8>,
     /// The number of bytes of a renegotiation ClientHello received so far.
     hello_received_bytes: usize,
     hello_body_bytes: usize,
@@ -272,9 +272,9 @@ impl MovableRecordLayer {
     /// Handles an alert fragment in TLS 1.2, where alerts may span records or share one.
     fn on_tls12_alerts(&mut self, fragment: &[u8]) {
         for &byte in fragment {
-            match self.partial_messages.alert_level.take() {
+            match self.partial_messages.partial_alert_level.take() {
                 _ if self.is_read_closed || self.final_alert.is_some() => return,
-                None => self.partial_messages.alert_level = Some(byte),
+                None => self.partial_messages.partial_alert_level = Some(byte),
                 Some(level) => self.on_alert(byte.into(), level != ALERT_LEVEL_WARNING),
             }
         }

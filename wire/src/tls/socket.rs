@@ -72,7 +72,7 @@ impl Transport for TlsSocket {
     fn detach(mut self) -> io::Result<(OwnedFd, Option<MovedTls>)> {
         match self.layer.take() {
             Some(RecordLayer::Movable(movable)) if movable.record_layer.can_suspend() => {
-                match movable.socket.duplicate() {
+                match movable.socket.duplicate_fd() {
                     Ok(socket) => Ok((socket, Some(movable.record_layer.suspend()))),
                     Err(error) => {
                         self.layer = Some(RecordLayer::Movable(movable));

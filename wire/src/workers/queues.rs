@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 pub(super) struct Queues {
-    by_slot: Box<[Queue]>,
+    by_slot: Box<[RunQueue]>,
     nonempty_count: NonEmptyCount,
 }
 
@@ -18,7 +18,7 @@ struct NonEmptyCount(AtomicUsize);
 
 #[derive(Default)]
 #[repr(align(64))]
-struct Queue {
+struct RunQueue {
     tasks: Mutex<VecDeque<Runnable>>,
     /// Whether the queue has tasks. Changed under the queue's lock, together with [`Queues::nonempty_count`].
     has_tasks: AtomicBool,
@@ -26,13 +26,13 @@ struct Queue {
     contended_run_count: AtomicU64,
     /// The number of task executions since the sockets were last polled. Only the thread that holds this queue's worker
     /// slot updates it.
-    runs_since_poll: AtomicU64,
+    runs_since_socket_poll: AtomicU64,
 }
 
 impl Queues {
     pub(super) fn new(slots: usize) -> Queues {
         Queues {
-            by_slot: (0..slots).map(|_| Queue::default()).collect(),
+            by_slot: (0..slots).map(|_| RunQueue::default()).collect(),
             nonempty_count: NonEmptyCount::default(),
         }
     }
@@ -63,19 +63,19 @@ impl Queues {
         }
     }
 
-    pub(super) fn count_run(&self, slot: usize, others_wait: bool) {
-        self.by_slot[slot].runs_since_poll.store(self.runs_since_poll(slot) + 1, Relaxed);
+    pub(super) fn count_task_run(&self, slot: usize, others_wait: bool) {
+        self.by_slot[slot].runs_since_socket_poll.store(self.runs_since_socket_poll(slot) + 1, Relaxed);
         if others_wait {
             self.by_slot[slot].contended_run_count.fetch_add(1, Relaxed);
         }
     }
 
-    pub(super) fn runs_since_poll(&self, slot: usize) -> u64 {
-        self.by_slot[slot].runs_since_poll.load(Relaxed)
+    pub(super) fn runs_since_socket_poll(&self, slot: usize) -> u64 {
+        self.by_slot[slot].runs_since_socket_poll.load(Relaxed)
     }
 
-    pub(super) fn record_poll(&self, slot: usize) {
-        self.by_slot[slot].runs_since_poll.store(0, Relaxed);
+    pub(super) fn record_socket_poll(&self, slot: usize) {
+        self.by_slot[slot].runs_since_socket_poll.store(0, Relaxed);
     }
 
     pub(super) fn take_contended_run_count(&self) -> u64 {

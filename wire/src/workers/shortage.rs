@@ -2,7 +2,7 @@
 //! holder would have no thread to commit on. So the monitoring thread then polls the sockets itself. Whenever
 //! connections are stuck in the run queue, it frees a thread by failing the youngest waiting statement.
 
-use super::{Pool, State, now_us};
+use super::{PoolState, WorkerPool, now_us};
 use crate::reactor::Events;
 use parking_lot::MutexGuard;
 use redoubt_session::SessionHandle;
@@ -37,10 +37,10 @@ impl ThreadShortage {
     }
 }
 
-impl Pool {
+impl WorkerPool {
     /// If no new thread can be started and queued connections are stalled, fails a statement so that its thread becomes
     /// free. The monitoring thread calls this after each periodic check of the running tasks.
-    pub(super) fn handle_thread_shortage(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
+    pub(super) fn handle_thread_shortage(self: &Arc<Self>, state: &mut MutexGuard<'_, PoolState>) {
         if !std::mem::take(&mut state.thread_shortage.has_spawn_failed) || state.occupied_slots() > 0 {
             return;
         }
@@ -51,8 +51,10 @@ impl Pool {
         if !self.queues.has_work() {
             state.thread_shortage.last_progress_us = now_us();
         }
-        let moved_us =
-            state.thread_shortage.last_progress_us.max(self.activity.last_run_us.load(Ordering::Relaxed));
+        let moved_us = state
+            .thread_shortage
+            .last_progress_us
+            .max(self.activity.last_run_start_us.load(Ordering::Relaxed));
         let stalled = Duration::from_micros(now_us().saturating_sub(moved_us));
         if stalled < WAITING_STATEMENT_TIMEOUT {
             return;
@@ -61,7 +63,7 @@ impl Pool {
         let is_relieved = MutexGuard::unlocked(state, || {
             turns.sort_unstable_by_key(|turn| Reverse(turn.started_us));
             let sessions: Vec<_> = turns.iter().filter_map(|turn| turn.task.monitor.session()).collect();
-            sessions.iter().any(SessionHandle::reclaim_waiting_thread)
+            sessions.iter().any(SessionHandle::abort_if_waiting)
                 || stalled >= RUNNING_STATEMENT_TIMEOUT
                     && sessions.first().map(SessionHandle::reclaim_thread).is_some()
         });

@@ -2,7 +2,7 @@
 //! does not call this code, and so does not take the pool's mutex.
 
 use super::watcher::CheckRate;
-use super::{Pool, STACK_BYTES, State, Worker};
+use super::{PoolState, STACK_BYTES, Worker, WorkerPool};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -18,13 +18,13 @@ impl Worker {
     }
 }
 
-impl State {
+impl PoolState {
     pub(super) fn occupied_slots(&self) -> usize {
         self.slot_holders.len() - self.free_slots.len()
     }
 }
 
-impl Pool {
+impl WorkerPool {
     /// Wakes or starts a thread if tasks are queued, or, with `for_sockets`, to poll the sockets.
     pub(super) fn wake_worker_if_needed(self: &Arc<Self>, for_sockets: bool) {
         let has_work = self.queues.has_work();
@@ -37,8 +37,8 @@ impl Pool {
         }
     }
 
-    /// Releases a thread's slot, if it has one. [`Pool::wake_worker_if_needed`] must be called afterwards.
-    pub(super) fn release_slot(&self, state: &mut State, worker: &Worker) {
+    /// Releases a thread's slot, if it has one. [`WorkerPool::wake_worker_if_needed`] must be called afterwards.
+    pub(super) fn release_slot(&self, state: &mut PoolState, worker: &Worker) {
         if let Some(slot) = worker.slot() {
             worker.slot.store(NO_SLOT, Relaxed);
             state.slot_holders[slot] = None;
@@ -47,7 +47,7 @@ impl Pool {
         }
     }
 
-    pub(super) fn publish_available_slots(&self, state: &State) {
+    pub(super) fn publish_available_slots(&self, state: &PoolState) {
         self.available_slots
             .store(state.slot_limit.cast_signed() - state.occupied_slots().cast_signed(), SeqCst);
     }
@@ -69,7 +69,7 @@ impl Pool {
     /// instead.
     pub(super) fn wait_for_slot(
         self: &Arc<Self>,
-        mut state: MutexGuard<'_, State>,
+        mut state: MutexGuard<'_, PoolState>,
         worker: &Arc<Worker>,
     ) -> bool {
         self.release_slot(&mut state, worker);
@@ -95,7 +95,7 @@ impl Pool {
             && !self.is_stopped.load(SeqCst)
     }
 
-    fn assign_slot(&self, state: &mut State, worker: &Arc<Worker>) {
+    fn assign_slot(&self, state: &mut PoolState, worker: &Arc<Worker>) {
         let slot = state.free_slots.pop().expect("the limit is at most the number of seats");
         worker.slot.store(slot, Relaxed);
         state.slot_holders[slot] = Some(worker.clone());

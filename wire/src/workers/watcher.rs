@@ -1,7 +1,7 @@
 //! The watcher thread, which monitors tasks that run for long without yielding. It takes the worker slot (the permit to
 //! run tasks) from such a task's thread, so that another thread can serve the other connections.
 
-use super::{Pool, State, TaskRun, now_us};
+use super::{PoolState, TaskRun, WorkerPool, now_us};
 use parking_lot::MutexGuard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -14,7 +14,7 @@ const TIME_SLICE_US: u64 = 1_000;
 /// slice. It is longer than a time slice, because each check interrupts a running statement.
 const SLOW_CHECK_INTERVAL_US: u64 = 4_000;
 /// How long the monitoring thread keeps checking every [`TIME_SLICE_US`] after a task has exceeded its time slice.
-const FREQUENT_CHECK_PERIOD_US: u64 = 1_000_000;
+const FREQUENT_CHECK_DURATION_US: u64 = 1_000_000;
 /// The interval at which long-running tasks are monitored, for example for a disconnected client. It is also how long
 /// the server counts as busy after a task has started to run.
 const MONITOR_INTERVAL_US: u64 = 20_000;
@@ -40,10 +40,10 @@ pub(super) enum CheckRate {
 /// [`TIME_SLICE_US`] to avoid contention.
 #[derive(Default)]
 #[repr(align(64))]
-pub(super) struct Activity {
+pub(super) struct PoolActivity {
     pub(super) task_count: AtomicUsize,
     /// When a task last started to run.
-    pub(super) last_run_us: AtomicU64,
+    pub(super) last_run_start_us: AtomicU64,
     /// When the pool last switched from running one connection's task to running another's.
     last_task_switch_us: AtomicU64,
     last_task_id: AtomicU64,
@@ -53,10 +53,10 @@ pub(super) struct Activity {
     check_rate: AtomicU8,
 }
 
-impl Activity {
+impl PoolActivity {
     pub(super) fn record_run_start(&self, task: u64, now_us: u64) {
-        if !is_recent(&self.last_run_us, TIME_SLICE_US, now_us) {
-            self.last_run_us.fetch_max(now_us, SeqCst);
+        if !is_recent(&self.last_run_start_us, TIME_SLICE_US, now_us) {
+            self.last_run_start_us.fetch_max(now_us, SeqCst);
         }
         if self.last_task_id.load(Relaxed) != task
             && !is_recent(&self.last_task_switch_us, TIME_SLICE_US, now_us)
@@ -80,7 +80,7 @@ impl Activity {
     pub(super) fn needed_check_rate(&self, now_us: u64) -> CheckRate {
         match self.task_count.load(Relaxed) {
             0 | 1 => CheckRate::EveryMonitorInterval,
-            _ if is_recent(&self.last_long_run_us, FREQUENT_CHECK_PERIOD_US, now_us) => {
+            _ if is_recent(&self.last_long_run_us, FREQUENT_CHECK_DURATION_US, now_us) => {
                 CheckRate::EveryTimeSlice
             }
             _ => CheckRate::EverySlowInterval,
@@ -94,7 +94,7 @@ impl TaskRun {
     }
 }
 
-impl Pool {
+impl WorkerPool {
     /// Makes the monitoring thread check the running tasks at least as often as `rate`.
     #[inline]
     pub(super) fn raise_check_rate(&self, rate: CheckRate) {
@@ -141,7 +141,7 @@ impl Pool {
         }
     }
 
-    fn wait_for_next_check(&self, state: &mut MutexGuard<'_, State>) {
+    fn wait_for_next_check(&self, state: &mut MutexGuard<'_, PoolState>) {
         let pause_us = match state.check_rate {
             CheckRate::Never => return self.check_rate_changed.wait(state),
             CheckRate::EveryMonitorInterval => MONITOR_INTERVAL_US,
@@ -151,8 +151,8 @@ impl Pool {
         self.check_rate_changed.wait_for(state, Duration::from_micros(pause_us));
     }
 
-    fn choose_check_rate(&self, state: &mut State, now_us: u64) {
-        let is_busy = || is_recent(&self.activity.last_run_us, MONITOR_INTERVAL_US, now_us);
+    fn choose_check_rate(&self, state: &mut PoolState, now_us: u64) {
+        let is_busy = || is_recent(&self.activity.last_run_start_us, MONITOR_INTERVAL_US, now_us);
         if !is_busy() {
             // A run that begins now is either seen below, or sees this value and raises the rate.
             self.set_check_rate(state, CheckRate::Never);
@@ -164,7 +164,7 @@ impl Pool {
         }
     }
 
-    fn set_check_rate(&self, state: &mut State, rate: CheckRate) {
+    fn set_check_rate(&self, state: &mut PoolState, rate: CheckRate) {
         state.check_rate = rate;
         self.activity.check_rate.store(rate as u8, SeqCst);
     }

@@ -27,7 +27,7 @@ struct Options {
     /// If set, only the jobs whose size is a row count are run, with this many rows and under a memory limit.
     row_count: Option<u64>,
     /// The ports of PostgreSQL and Redoubt, in that order, if the servers are already running.
-    ports: Option<[u16; 2]>,
+    running_server_ports: Option<[u16; 2]>,
 }
 
 impl Options {
@@ -35,7 +35,7 @@ impl Options {
         self.name_filter.split(',').any(|word| job.name.contains(word))
     }
 
-    fn size_of(&self, job: &Job) -> u64 {
+    fn scaled_job_size(&self, job: &Job) -> u64 {
         (job.base_size * self.scale).ceil() as u64
     }
 }
@@ -65,8 +65,13 @@ fn main() -> ExitCode {
 }
 
 fn parse_options() -> Result<Options, String> {
-    let mut options =
-        Options { name_filter: String::new(), scale: 1.0, time_limit_s: 30.0, row_count: None, ports: None };
+    let mut options = Options {
+        name_filter: String::new(),
+        scale: 1.0,
+        time_limit_s: 30.0,
+        row_count: None,
+        running_server_ports: None,
+    };
     let mut arguments = std::env::args().skip(1);
     while let Some(option) = arguments.next() {
         let value = arguments.next().ok_or_else(|| format!("{option} wants a value"))?;
@@ -78,7 +83,7 @@ fn parse_options() -> Result<Options, String> {
             "--rows" => options.row_count = Some(value.parse().map_err(|_| wrong())?),
             "--ports" => {
                 let ports = value.split_once(',').and_then(|(a, b)| Some([a.parse().ok()?, b.parse().ok()?]));
-                options.ports = Some(ports.ok_or_else(wrong)?);
+                options.running_server_ports = Some(ports.ok_or_else(wrong)?);
             }
             _ => return Err(format!("{option} is not an option")),
         }
@@ -107,7 +112,7 @@ fn parse_jobs(text: &'static str) -> Vec<Job> {
 }
 
 fn run(options: &Options) -> Result<bool, String> {
-    if let Some(ports) = options.ports {
+    if let Some(ports) = options.running_server_ports {
         return compare_with_postgres(options, ports);
     }
     let suite = Suite::fetch()?;
@@ -130,7 +135,7 @@ fn compare_with_postgres(options: &Options, ports: [u16; 2]) -> Result<bool, Str
         return Ok(print_summary(&memory::run_jobs_exceeding_memory(options, ports[1], rows)));
     }
     let is_chosen = |job: &&Job| options.is_selected(job);
-    let size = |job: &Job| options.size_of(job);
+    let size = |job: &Job| options.scaled_job_size(job);
     let mut verdicts = Vec::new();
     println!(
         "{:48}{:>7}{:>20}{:>20}{:>16}  ratio",

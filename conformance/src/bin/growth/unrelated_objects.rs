@@ -16,7 +16,7 @@ const RUNS_PER_JOB: usize = 50;
 pub(crate) fn check_slowdowns(options: &Options, port: u16) -> Result<Vec<bool>, String> {
     let (jobs, mut verdicts) = (parse_jobs(SMALL_JOBS_SQL), Vec::new());
     for others in parse_jobs(UNRELATED_OBJECTS_SQL).iter().filter(|others| options.is_selected(others)) {
-        let n = options.size_of(others);
+        let n = options.scaled_job_size(others);
         let time = |n| {
             time_jobs_with_objects(others, n, &jobs, port, options)
                 .map_err(|error| format!("{}: {error}", others.name))

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The maximum size of an added column's default value, which must fit into the column's row of `pg_attribute`.
-const MAX_DEFAULT_BYTES: usize = 7000;
+const MAX_COLUMN_DEFAULT_BYTES: usize = 7000;
 
 pub(super) struct Subscriber {
     pub table: String,
@@ -85,7 +85,9 @@ impl Subscriber {
                 let query = format!("SELECT quote_nullable((SELECT {name} FROM ONLY {table} LIMIT 1))");
                 let value = query_rows(&mut both.redoubt, &query)?.concat();
                 changes += &match value.len() {
-                    ..MAX_DEFAULT_BYTES => format!("ALTER TABLE {table} ADD {definition} DEFAULT {value}; "),
+                    ..MAX_COLUMN_DEFAULT_BYTES => {
+                        format!("ALTER TABLE {table} ADD {definition} DEFAULT {value}; ")
+                    }
                     _ => {
                         format!("ALTER TABLE {table} ADD {definition}; UPDATE {table} SET {name} = {value}; ")
                     }
@@ -103,7 +105,7 @@ impl Subscriber {
 
     /// Ends the subscription, and fails unless the subscriber's copy has the same rows as the publisher. Returns the
     /// number of tables compared.
-    pub(super) fn finish(mut self, ours: &mut RawClient) -> Result<usize, String> {
+    pub(super) fn finish_and_compare(mut self, ours: &mut RawClient) -> Result<usize, String> {
         self.wait_for_catch_up(ours)?;
         query_rows(&mut self.client, "DROP SUBSCRIPTION aged")?;
         for leaf in &self.leaf_tables {

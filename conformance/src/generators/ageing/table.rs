@@ -37,7 +37,7 @@ const COLUMN_PLACEHOLDERS: &[(&str, ColumnFilter)] = &[
     ("<added>", |_, column| column.is_added()),
     ("<integer>", |_, column| values::is_integer(&column.declared)),
     ("<extensible>", |_, column| !column.is_generated && values::large_value_expr(&column.base).is_some()),
-    ("<narrow>", |_, column| !column.wider_types().is_empty()),
+    ("<narrow>", |_, column| !column.rewrite_free_target_types().is_empty()),
     ("<last>", |table, column| !column.has_dependents && table.columns.last() == Some(column)),
 ];
 
@@ -138,7 +138,7 @@ impl Table {
             "key" => self.key_expression(),
             "policy" => self.random_policy_prefix(rng),
             "type" => format!("{}{}", column.declared, column.collation),
-            "wider" => format!("{}{}", rng.pick(column.wider_types()), column.collation),
+            "wider" => format!("{}{}", rng.pick(column.rewrite_free_target_types()), column.collation),
             "short" => {
                 let known = values::ADDED_COLUMN_TYPES.iter().find(|(of, _)| *of == column.declared);
                 known.map_or_else(|| "NULL".into(), |(_, values)| format!("'{}'", rng.pick(values)))
@@ -242,7 +242,7 @@ impl Column {
         self.name.starts_with("aged_")
     }
 
-    fn wider_types(&self) -> &'static [&'static str] {
-        values::wider_types(&self.declared, self.is_added())
+    fn rewrite_free_target_types(&self) -> &'static [&'static str] {
+        values::rewrite_free_target_types(&self.declared, self.is_added())
     }
 }

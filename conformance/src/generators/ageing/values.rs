@@ -44,7 +44,7 @@ pub(super) fn large_value_expr(of: &str) -> Option<&'static str> {
 
 /// Returns the types to which a column can be changed without a table rewrite. Types with different operators are
 /// included only for a column that was added after the table's creation (`is_added`).
-pub(super) fn wider_types(of: &str, is_added: bool) -> &'static [&'static str] {
+pub(super) fn rewrite_free_target_types(of: &str, is_added: bool) -> &'static [&'static str] {
     match of.split_once('(').map_or((of, false), |(name, _)| (name, true)) {
         _ if of.ends_with("[]") => &[],
         ("character varying", true) => &["varchar(200)", "varchar", "text"],

@@ -146,19 +146,19 @@ impl CaseTables {
 
     pub(super) fn random_statement(&self, rng: &mut SeededRng) -> String {
         let pattern = *rng.pick(if self.parent.is_some() { FOREIGN_KEY_STATEMENTS } else { ROW_STATEMENTS });
-        self.expand(pattern, rng)
+        self.expand_pattern(pattern, rng)
     }
 
     fn base_table(&self) -> &'static str {
         if self.table == "shown" { "plain" } else { self.table }
     }
 
-    fn expand(&self, pattern: &str, rng: &mut SeededRng) -> String {
+    fn expand_pattern(&self, pattern: &str, rng: &mut SeededRng) -> String {
         let mut text = String::new();
         for (at, part) in pattern.split(['{', '}']).enumerate() {
             if at % 2 == 1 {
                 let word = self.random_list_entry(part, rng);
-                text += &self.expand(word, rng);
+                text += &self.expand_pattern(word, rng);
             } else {
                 text.extend(
                     part.chars().map(|c| if c == '#' { *rng.pick(&['0', '1', '2', '3']) } else { c }),

@@ -85,7 +85,7 @@ pub(super) struct GeneratedCase {
     pub other_steps: Vec<Step>,
 }
 
-pub(super) fn generate(rng: &mut SeededRng) -> GeneratedCase {
+pub(super) fn generate_case(rng: &mut SeededRng) -> GeneratedCase {
     let families: Vec<&CommandGroup> =
         COMMAND_GROUPS.iter().flat_map(|family| std::iter::repeat_n(family, family.weight)).collect();
     let family = *rng.pick(&families);
@@ -127,7 +127,7 @@ pub(super) fn generate(rng: &mut SeededRng) -> GeneratedCase {
 
 impl CaseBuilder<'_> {
     fn generate_sessions(&mut self, access: AccessKind, point: PausePoint) {
-        self.add_step(SessionRole::Worker, SCAN_SETTINGS_TEMPLATE);
+        self.add_step(SessionRole::Application, SCAN_SETTINGS_TEMPLATE);
         self.add_step(SessionRole::Third, SCAN_SETTINGS_TEMPLATE);
         let statement = self.paused_statement(access, point);
         self.add_third_session_steps(0, 1);
@@ -136,16 +136,16 @@ impl CaseBuilder<'_> {
         } else {
             self.add_steps_worker_first(point, &statement);
         }
-        self.add_step(SessionRole::Worker, READ_BACK_QUERIES);
+        self.add_step(SessionRole::Application, READ_BACK_QUERIES);
         if self.rng.chance(40) {
             let next = self.random_statement_of_any_kind();
-            self.add_step(SessionRole::Worker, next);
+            self.add_step(SessionRole::Application, next);
         }
         self.add_third_session_steps(0, 1);
-        self.add_step(SessionRole::Worker, END_TRANSACTION_TEMPLATE);
+        self.add_step(SessionRole::Application, END_TRANSACTION_TEMPLATE);
         self.add_step(SessionRole::Third, "COMMIT");
         if point != PausePoint::InCursor && self.rng.chance(20) {
-            self.add_step(SessionRole::Worker, &statement);
+            self.add_step(SessionRole::Application, &statement);
         }
     }
 
@@ -160,43 +160,43 @@ impl CaseBuilder<'_> {
         };
         let mut statement = self.fill_template(&template.replace("<stop>", stop));
         if point != PausePoint::InCursor && !statement.starts_with("DO") && self.rng.chance(20) {
-            self.add_step(SessionRole::Worker, &format!("PREPARE work AS {statement}"));
+            self.add_step(SessionRole::Application, &format!("PREPARE work AS {statement}"));
             statement = "EXECUTE work".into();
         }
         if self.rng.chance(25) {
-            self.add_step(SessionRole::Worker, &format!("BEGIN; {statement}"));
-            self.add_step(SessionRole::Worker, "ROLLBACK");
+            self.add_step(SessionRole::Application, &format!("BEGIN; {statement}"));
+            self.add_step(SessionRole::Application, "ROLLBACK");
         }
         statement
     }
 
     fn add_steps_worker_first(&mut self, point: PausePoint, statement: &str) {
         match point {
-            PausePoint::BeforeFirstRow | PausePoint::BetweenRows => self.block_session(SessionRole::Worker),
+            PausePoint::BeforeFirstRow | PausePoint::BetweenRows => self.add_blocking_steps(SessionRole::Application),
             PausePoint::InTrigger => {
                 self.add_step(SessionRole::Setup, STOP_TRIGGER_TEMPLATE);
-                self.block_session(SessionRole::Worker);
+                self.add_blocking_steps(SessionRole::Application);
             }
             PausePoint::AtTableLock => {
-                self.add_step(SessionRole::Holder, "BEGIN; LOCK {<table>|<target>} {|IN EXCLUSIVE MODE}");
+                self.add_step(SessionRole::LockHolder, "BEGIN; LOCK {<table>|<target>} {|IN EXCLUSIVE MODE}");
             }
             PausePoint::AtRowLock => self.add_step(
-                SessionRole::Holder,
+                SessionRole::LockHolder,
                 "BEGIN; {SELECT FROM <table> WHERE id = <row> FOR UPDATE|UPDATE <table> SET <change> WHERE id = <row>}",
             ),
-            PausePoint::InCascade => self.add_step(SessionRole::Holder, "BEGIN; SELECT FROM <child> WHERE id = <row> FOR UPDATE"),
+            PausePoint::InCascade => self.add_step(SessionRole::LockHolder, "BEGIN; SELECT FROM <child> WHERE id = <row> FOR UPDATE"),
             _ => {}
         }
-        self.add_step(SessionRole::Worker, BEGIN_TEMPLATE);
+        self.add_step(SessionRole::Application, BEGIN_TEMPLATE);
         match point {
-            PausePoint::AfterSnapshot => self.add_step(SessionRole::Worker, "SELECT 1"),
+            PausePoint::AfterSnapshot => self.add_step(SessionRole::Application, "SELECT 1"),
             PausePoint::InCursor => {
                 self.add_step(
-                    SessionRole::Worker,
+                    SessionRole::Application,
                     &format!("DECLARE work CURSOR FOR {statement}{{|; FETCH 2 work}}"),
                 );
             }
-            _ => self.add_step(SessionRole::Worker, statement),
+            _ => self.add_step(SessionRole::Application, statement),
         }
         // A session that queues for the same lock as the worker races with it afterwards, and then the results cannot
         // be compared.
@@ -217,12 +217,12 @@ impl CaseBuilder<'_> {
         match point {
             PausePoint::AfterSnapshot | PausePoint::BetweenStatements => {
                 if self.rng.chance(75) {
-                    self.add_step(SessionRole::Worker, READ_BACK_QUERIES);
+                    self.add_step(SessionRole::Application, READ_BACK_QUERIES);
                 }
-                self.add_step(SessionRole::Worker, statement);
+                self.add_step(SessionRole::Application, statement);
             }
-            PausePoint::InCursor => self.add_step(SessionRole::Worker, "FETCH ALL work; CLOSE work"),
-            _ => self.add_step(SessionRole::Holder, END_TRANSACTION_TEMPLATE),
+            PausePoint::InCursor => self.add_step(SessionRole::Application, "FETCH ALL work; CLOSE work"),
+            _ => self.add_step(SessionRole::LockHolder, END_TRANSACTION_TEMPLATE),
         }
     }
 
@@ -230,16 +230,16 @@ impl CaseBuilder<'_> {
         let role = self.command_steps[0].role;
         if point == PausePoint::InsideCommand {
             self.add_step(SessionRole::Setup, "CREATE INDEX ON <target> (stop_in_index(id = <id>))");
-            self.block_session(role);
+            self.add_blocking_steps(role);
         } else {
             self.add_step(role, "BEGIN");
         }
         self.steps.push(self.command_steps[0].clone());
-        self.add_step(SessionRole::Worker, BEGIN_TEMPLATE);
-        self.add_step(SessionRole::Worker, statement);
+        self.add_step(SessionRole::Application, BEGIN_TEMPLATE);
+        self.add_step(SessionRole::Application, statement);
         if point == PausePoint::InsideCommand {
             self.add_third_session_steps(1, 3);
-            self.add_step(SessionRole::Holder, "COMMIT");
+            self.add_step(SessionRole::LockHolder, "COMMIT");
         } else {
             self.add_step(role, END_TRANSACTION_TEMPLATE);
         }
@@ -248,8 +248,8 @@ impl CaseBuilder<'_> {
 
     /// Adds steps that make the session `role` block on an advisory lock in the SQL function `stop_if`, until the
     /// `Holder` session ends its transaction.
-    fn block_session(&mut self, role: SessionRole) {
-        self.add_step(SessionRole::Holder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
+    fn add_blocking_steps(&mut self, role: SessionRole) {
+        self.add_step(SessionRole::LockHolder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
         self.add_step(role, "SET application_name = stopped");
     }
 
@@ -336,8 +336,8 @@ impl CaseBuilder<'_> {
             ("<change>", "<column> = <changed>"),
             ("<changed>", self.column.new_value),
             ("<column>", self.column.name),
-            ("<condition>", self.column.condition),
-            ("<index>", *self.rng.pick(self.column.indexes)),
+            ("<condition>", self.column.indexable_condition),
+            ("<index>", *self.rng.pick(self.column.index_definitions)),
             (
                 "<leaf>",
                 if self.is_partitioned[self.command_table_index] { "<target>_low" } else { "<target>" },

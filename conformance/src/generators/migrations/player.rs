@@ -183,8 +183,9 @@ impl<'a> CaseRunner<'a> {
         self.running_steps.clear();
         self.trace.extend(pending.iter().map(Step::to_string));
         self.verdict.keep_first("", Comparison::RanInDifferentOrder);
-        self.postgres_sessions.finish(pending.to_vec(), &mut self.observer.postgres)?;
-        let answers = self.redoubt_sessions.finish(pending.to_vec(), &mut self.observer.redoubt)?;
+        self.postgres_sessions.run_remaining_steps(pending.to_vec(), &mut self.observer.postgres)?;
+        let answers =
+            self.redoubt_sessions.run_remaining_steps(pending.to_vec(), &mut self.observer.redoubt)?;
         let mut errors = answers.iter().filter_map(|answer| first_error(answer));
         if let Some(error) = errors.find(|error| error.starts_with(INTERNAL_ERROR_CLASS)) {
             self.internal_error = Some(error);

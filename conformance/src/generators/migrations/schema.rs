@@ -12,47 +12,52 @@ pub(super) struct Column {
     /// An expression for a new value of the column.
     pub new_value: &'static str,
     /// A condition that the column's indexes can serve.
-    pub condition: &'static str,
+    pub indexable_condition: &'static str,
     /// Index definitions for the column: the text after `CREATE INDEX ON table`.
-    pub indexes: &'static [&'static str],
+    pub index_definitions: &'static [&'static str],
 }
 
 pub(super) const COLUMNS: &[Column] = &[
     Column {
         name: "amount",
         new_value: "amount + 7",
-        condition: "amount > 20",
-        indexes: &["(amount)", "(amount DESC, id)", "(amount) WHERE amount > 20", "USING brin (amount)"],
+        indexable_condition: "amount > 20",
+        index_definitions: &[
+            "(amount)",
+            "(amount DESC, id)",
+            "(amount) WHERE amount > 20",
+            "USING brin (amount)",
+        ],
     },
     Column {
         name: "code",
         new_value: "code + 1000",
-        condition: "code IN (<row>, <id>, 1000 + <id>)",
-        indexes: &["(code)", "(code) INCLUDE (id)", "USING hash (code)", "((code + 1))"],
+        indexable_condition: "code IN (<row>, <id>, 1000 + <id>)",
+        index_definitions: &["(code)", "(code) INCLUDE (id)", "USING hash (code)", "((code + 1))"],
     },
     Column {
         name: "note",
         new_value: "note || 'x'",
-        condition: "note >= 'n3'",
-        indexes: &["(note)", "(note)", "(lower(note))", "USING spgist (note)"],
+        indexable_condition: "note >= 'n3'",
+        index_definitions: &["(note)", "(note)", "(lower(note))", "USING spgist (note)"],
     },
     Column {
         name: "state",
         new_value: "enum_last(state)",
-        condition: "state = 'new'",
-        indexes: &["(state)", "(state, id)"],
+        indexable_condition: "state = 'new'",
+        index_definitions: &["(state)", "(state, id)"],
     },
     Column {
         name: "tags",
         new_value: "ARRAY[tags[1] + 20, 0]",
-        condition: "tags && ARRAY[<row>, <id>, 0]",
-        indexes: &["USING gin (tags)", "(tags)"],
+        indexable_condition: "tags && ARRAY[<row>, <id>, 0]",
+        index_definitions: &["USING gin (tags)", "(tags)"],
     },
     Column {
         name: "span",
         new_value: "int4range(lower(span) + 1000, upper(span) + 1000)",
-        condition: "span && '[3, 1005)'",
-        indexes: &["USING gist (span)", "USING spgist (span)"],
+        indexable_condition: "span && '[3, 1005)'",
+        index_definitions: &["USING gist (span)", "USING spgist (span)"],
     },
 ];
 

@@ -11,9 +11,9 @@ pub(super) enum SessionRole {
     /// The session that creates the schema. Its steps must succeed.
     Setup,
     /// The session that holds the lock on which another session blocks.
-    Holder,
+    LockHolder,
     /// The session that runs the application statement, which the test pauses midway.
-    Worker,
+    Application,
     /// A third session, which reads and writes while another session's application statement is paused.
     Third,
     /// The session that runs the DDL commands, which can change the results of other sessions.
@@ -26,8 +26,8 @@ pub(super) enum SessionRole {
 impl SessionRole {
     pub(super) const ALL: [SessionRole; 6] = [
         SessionRole::Setup,
-        SessionRole::Holder,
-        SessionRole::Worker,
+        SessionRole::LockHolder,
+        SessionRole::Application,
         SessionRole::Third,
         SessionRole::Migration,
         SessionRole::Maintenance,
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn a_printed_case_parses_to_the_same_steps() {
         for seed in 0..200 {
-            let case = super::super::case::generate(&mut SeededRng::new(seed));
+            let case = super::super::case::generate_case(&mut SeededRng::new(seed));
             let steps = [case.table_steps, case.other_steps].concat();
             let lines: Vec<String> = steps.iter().map(Step::to_string).collect();
             assert_eq!(parse(&lines.join("\n  -- a comment\n  ")), Ok(steps));

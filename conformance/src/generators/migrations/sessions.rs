@@ -53,7 +53,7 @@ impl Sessions {
                 // Polling costs the server time, so a long statement is polled less often.
                 let patience = Duration::from_millis(3) + started.elapsed() / 4;
                 let patience = if self.waits.contains_key(&role) { Duration::ZERO } else { patience };
-                if self.sessions[role as usize].ends_within(patience)? {
+                if self.sessions[role as usize].finishes_within(patience)? {
                     let answer = self.wait_for_response(role)?;
                     self.responses.insert(role, answer);
                 }
@@ -72,7 +72,7 @@ impl Sessions {
     }
 
     /// Runs the remaining steps, each as soon as its session is idle, and returns all responses.
-    pub(super) fn finish(
+    pub(super) fn run_remaining_steps(
         &mut self,
         mut pending: Vec<Step>,
         observer: &mut RawClient,

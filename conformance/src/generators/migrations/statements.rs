@@ -28,7 +28,7 @@ impl AccessKind {
             AccessKind::Query => QUERIES,
             AccessKind::Update => UPDATES,
             AccessKind::OtherChange => OTHER_CHANGES,
-            AccessKind::Cascade => CASCADES,
+            AccessKind::Cascade => CASCADING_STATEMENTS,
             AccessKind::Function => FUNCTION_CALLS,
         }
     }
@@ -61,7 +61,7 @@ const UPDATES: &[&str] = &[
     "UPDATE {<table>|<table>|listing} SET <change> WHERE id >= <row> <stop>",
 ];
 
-const CASCADES: &[&str] = &[
+const CASCADING_STATEMENTS: &[&str] = &[
     "DELETE FROM <table> WHERE <rows> <stop> {|RETURNING *}",
     "{DELETE FROM <table>|UPDATE <table> SET id = id + 100} WHERE <rows> <stop>",
 ];

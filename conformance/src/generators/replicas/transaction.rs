@@ -21,7 +21,7 @@ pub(super) const ROLLBACK_ENDINGS: &[TransactionEnding] = &[
     &[PREPARE_STEP, ("ROLLBACK PREPARED 'replicas'", "after a rollback")],
 ];
 
-const MAX_ROWS: usize = 8;
+const MAX_COPIED_ROWS: usize = 8;
 
 /// A table from which a few rows have been copied to the schema `replicas`.
 pub(super) struct Table {
@@ -32,7 +32,7 @@ pub(super) struct Table {
     /// The columns that can be written.
     columns: Vec<String>,
     /// The condition that selects the copied rows.
-    condition: String,
+    copied_rows_condition: String,
 }
 
 impl Table {
@@ -53,14 +53,14 @@ impl Table {
         let hash = format!("md5(concat(ROW({list}), {})) COLLATE \"C\"", rng.below(1000));
         let last = ask(format!(
             "SELECT {hash} FROM {name_without_children} ORDER BY 1 LIMIT {}",
-            1 + rng.below(MAX_ROWS)
+            1 + rng.below(MAX_COPIED_ROWS)
         ))
         .pop();
-        let condition = format!("{hash} <= '{}'", last.unwrap_or_default());
+        let copied_rows_condition = format!("{hash} <= '{}'", last.unwrap_or_default());
         both.execute(&format!(
-            "CREATE TABLE replicas.{name} AS SELECT {list} FROM {name_without_children} WHERE {condition}"
+            "CREATE TABLE replicas.{name} AS SELECT {list} FROM {name_without_children} WHERE {copied_rows_condition}"
         ))?;
-        Ok(Table { name: name.into(), name_without_children, columns, condition })
+        Ok(Table { name: name.into(), name_without_children, columns, copied_rows_condition })
     }
 
     /// Returns two queries that scan the table. The first reads only the first column, so DataFusion can run it
@@ -74,10 +74,13 @@ impl Table {
     }
 
     pub(super) fn delete_rows_sql(&self, rng: &mut SeededRng) -> String {
-        let Table { name_without_children, condition, columns, .. } = self;
-        let (delete, column) =
-            (format!("DELETE FROM {name_without_children} WHERE {condition}; "), rng.pick(columns));
-        let update = format!("UPDATE {name_without_children} SET {column} = {column} WHERE {condition}; ");
+        let Table { name_without_children, copied_rows_condition, columns, .. } = self;
+        let (delete, column) = (
+            format!("DELETE FROM {name_without_children} WHERE {copied_rows_condition}; "),
+            rng.pick(columns),
+        );
+        let update =
+            format!("UPDATE {name_without_children} SET {column} = {column} WHERE {copied_rows_condition}; ");
         match rng.below(5) {
             0 => update + &delete,
             1 => format!("SAVEPOINT s; {delete}RELEASE s; "),

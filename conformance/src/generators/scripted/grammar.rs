@@ -32,7 +32,7 @@ struct Expansion<'a> {
     /// The bound variables. A later one shadows an earlier one with the same name.
     variables: Vec<(String, String)>,
     /// The last value of `@next`.
-    counter: usize,
+    next_placeholder_value: usize,
     depth: usize,
 }
 
@@ -72,7 +72,7 @@ impl Grammar {
     /// Generates a random script, with one step per line.
     pub(super) fn generate(&self, rng: &mut SeededRng, variables: &[(&str, &str)]) -> Result<String, String> {
         let variables = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let mut drawing = Expansion { grammar: self, rng, variables, counter: 0, depth: 0 };
+        let mut drawing = Expansion { grammar: self, rng, variables, next_placeholder_value: 0, depth: 0 };
         Ok(drawing.expand_name(START_RULE)?.replace(END_OF_STEP, "\n"))
     }
 }
@@ -109,8 +109,8 @@ impl Expansion<'_> {
             return Ok(value.into());
         }
         if name == "next" {
-            self.counter += 1;
-            return Ok(self.counter.to_string());
+            self.next_placeholder_value += 1;
+            return Ok(self.next_placeholder_value.to_string());
         }
         let rule = self.grammar.rules.get(name).ok_or_else(|| format!("the grammar has no rule {name}"))?;
         let allowed = rule.iter().filter(|it| it.guards.iter().all(|guard| self.is_satisfied(guard)));

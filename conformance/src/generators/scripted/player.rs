@@ -7,7 +7,7 @@
 use super::grammar::read_lines;
 use super::responses::{self, Failure, find_error};
 use super::script::{Action, MAINTENANCE_SESSION, SCHEMA_SESSION, Step};
-use super::server::{Blockers, Server};
+use super::server::{BlockingSessions, ScriptServer};
 use crate::generators::Servers;
 use crate::generators::migrations::{NEW_SCHEMA, probes};
 use crate::raw_client::{Message, encode_message};
@@ -23,7 +23,7 @@ const REDOUBT_INDEX: usize = 0;
 const POSTGRES_INDEX: usize = 1;
 
 pub(super) struct ScriptRunner {
-    servers: [Server; 2],
+    servers: [ScriptServer; 2],
     /// Fragments of error messages that indicate a bug in PostgreSQL itself.
     postgres_bug_messages: Vec<String>,
 }
@@ -79,7 +79,7 @@ impl From<String> for StopReason {
 struct ScriptRun<'a> {
     /// The servers that the script runs on: always Redoubt, and also PostgreSQL for as long as their results are being
     /// compared.
-    servers: &'a mut [Server],
+    servers: &'a mut [ScriptServer],
     postgres_bug_messages: &'a [String],
     /// For each session, the extended-protocol messages that are buffered until its next Sync.
     unsent_messages: BTreeMap<&'static str, Vec<u8>>,
@@ -92,8 +92,10 @@ struct ScriptRun<'a> {
 
 impl ScriptRunner {
     pub(super) fn new(servers: &Servers) -> Result<ScriptRunner, String> {
-        let servers =
-            [Server::new("Redoubt", servers.redoubt_port), Server::new("PostgreSQL", servers.postgres_port)];
+        let servers = [
+            ScriptServer::new("Redoubt", servers.redoubt_port),
+            ScriptServer::new("PostgreSQL", servers.postgres_port),
+        ];
         Ok(ScriptRunner { servers, postgres_bug_messages: read_lines("postgresql_faults")? })
     }
 
@@ -117,7 +119,7 @@ impl ScriptRunner {
             Err(StopReason::Failed(failure)) => outcome.failure = Some(failure),
             Err(StopReason::ServerUnusable(error)) => return Err(format!("{error}\n  {}", outcome.script())),
         }
-        self.servers.iter_mut().try_for_each(Server::close_sessions)?;
+        self.servers.iter_mut().try_for_each(ScriptServer::close_sessions)?;
         Ok(outcome)
     }
 }
@@ -183,7 +185,7 @@ impl ScriptRun<'_> {
     }
 
     /// Returns the servers on which a session runs.
-    fn servers_for_session(&mut self, session: &str) -> &mut [Server] {
+    fn servers_for_session(&mut self, session: &str) -> &mut [ScriptServer] {
         if session == MAINTENANCE_SESSION { &mut self.servers[..=REDOUBT_INDEX] } else { self.servers }
     }
 
@@ -218,7 +220,7 @@ impl ScriptRun<'_> {
 
     /// Waits until the step has finished or blocked. Returns its blockers on each server, or an empty list if it has
     /// finished.
-    fn wait_until_done_or_blocked(&mut self, step: &Step) -> Result<Vec<Blockers>, StopReason> {
+    fn wait_until_done_or_blocked(&mut self, step: &Step) -> Result<Vec<BlockingSessions>, StopReason> {
         let servers = self.servers_for_session(step.session);
         let waits = servers.iter_mut().map(|server| server.wait_until_done_or_blocked(step.session));
         let waits = waits.collect::<Result<Vec<_>, _>>()?;
@@ -238,7 +240,7 @@ impl ScriptRun<'_> {
     /// Checks which sessions each server reports as blocking a statement. If several sessions lock a row, the servers
     /// may name different ones. The session that PostgreSQL names is then rolled back, and the statement must still be
     /// blocked.
-    fn check_blockers(&mut self, blockers: &[Blockers]) -> Result<(), StopReason> {
+    fn check_blockers(&mut self, blockers: &[BlockingSessions]) -> Result<(), StopReason> {
         let [ours, theirs] = blockers else { return Ok(()) };
         let Some(&named) = theirs.first().filter(|_| !ours.is_empty() && ours.is_disjoint(theirs)) else {
             return Ok(());
@@ -316,7 +318,7 @@ impl ScriptRun<'_> {
     /// Ends all transactions, and checks that Redoubt's tables equal PostgreSQL's and are consistent with their indexes
     /// and foreign keys.
     fn check_tables(&mut self) -> Result<(), StopReason> {
-        self.servers.iter_mut().try_for_each(Server::close_sessions)?;
+        self.servers.iter_mut().try_for_each(ScriptServer::close_sessions)?;
         (self.unsent_messages, self.transaction_statuses, self.blocked_step) = Default::default();
         if self.servers.len() > POSTGRES_INDEX {
             for question in probes::contents(&mut self.servers[POSTGRES_INDEX].observer)? {

@@ -23,7 +23,7 @@ impl Failure {
 /// One protocol message as text.
 struct MessageLine {
     /// The message's type, with the SQLSTATE of an error.
-    kind: String,
+    kind_and_sqlstate: String,
     contents: String,
     /// The message text of an error, which is reported but not compared.
     error_text: String,
@@ -36,14 +36,17 @@ pub(super) fn find_error(answer: &[Message]) -> Option<&Message> {
 /// Fails with the first difference between PostgreSQL's and Redoubt's responses.
 pub(super) fn compare(theirs: &[Message], ours: &[Message]) -> Result<(), Failure> {
     let (theirs, ours) = (comparable_lines(theirs), comparable_lines(ours));
-    let differ = |(a, b): (&MessageLine, &MessageLine)| (&a.kind, &a.contents) != (&b.kind, &b.contents);
+    let differ = |(a, b): (&MessageLine, &MessageLine)| {
+        (&a.kind_and_sqlstate, &a.contents) != (&b.kind_and_sqlstate, &b.contents)
+    };
     // Each response ends with its only ReadyForQuery, so neither is a prefix of the other.
     let Some(at) = theirs.iter().zip(&ours).position(differ) else { return Ok(()) };
-    let shown =
-        |line: &MessageLine| format!("{} {:.MAX_SHOWN_BYTES$}{}", line.kind, line.contents, line.error_text);
+    let shown = |line: &MessageLine| {
+        format!("{} {:.MAX_SHOWN_BYTES$}{}", line.kind_and_sqlstate, line.contents, line.error_text)
+    };
     let (theirs, ours) = (&theirs[at], &ours[at]);
     Err(Failure {
-        kind: format!("{} against {}", theirs.kind, ours.kind),
+        kind: format!("{} against {}", theirs.kind_and_sqlstate, ours.kind_and_sqlstate),
         report: format!(
             "message {} differs: PostgreSQL: {}; Redoubt: {}",
             at + 1,
@@ -73,12 +76,12 @@ fn comparable_lines(answer: &[Message]) -> Vec<MessageLine> {
 }
 
 fn message_to_line(message: &Message) -> MessageLine {
-    let field = |name| message.field(name).unwrap_or_default();
+    let field = |name| message.error_field(name).unwrap_or_default();
     let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
     let (kind, contents) = match message.kind {
         b'E' => {
             return MessageLine {
-                kind: format!("error {}", field(b'C')),
+                kind_and_sqlstate: format!("error {}", field(b'C')),
                 contents: String::new(),
                 error_text: field(b'M'),
             };
@@ -98,7 +101,7 @@ fn message_to_line(message: &Message) -> MessageLine {
         b'Z' => ("ReadyForQuery", text(&message.body)),
         other => ("message", format!("{} {}", other as char, text(&message.body))),
     };
-    MessageLine { kind: kind.into(), contents, error_text: String::new() }
+    MessageLine { kind_and_sqlstate: kind.into(), contents, error_text: String::new() }
 }
 
 /// Formats the name, type and format of each column in a RowDescription. OIDs of tables and user-defined types are

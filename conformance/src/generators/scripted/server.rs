@@ -14,9 +14,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const SESSION_SETTINGS_SQL: &str = "SET search_path = app, public; SET deadlock_timeout = '1h'";
 
 /// The sessions that block a statement. Prepared transactions are not included.
-pub(super) type Blockers = BTreeSet<&'static str>;
+pub(super) type BlockingSessions = BTreeSet<&'static str>;
 
-pub(super) struct Server {
+pub(super) struct ScriptServer {
     pub name: &'static str,
     port: u16,
     /// The session that queries lock waits and reads the tables.
@@ -29,10 +29,10 @@ pub(super) struct Server {
     pub is_strict: bool,
 }
 
-impl Server {
-    pub(super) fn new(name: &'static str, port: u16) -> Server {
+impl ScriptServer {
+    pub(super) fn new(name: &'static str, port: u16) -> ScriptServer {
         let (observer, sessions) = (RawClient::open_session(port), BTreeMap::new());
-        Server { name, port, observer, sessions, busy_sessions: BTreeSet::new(), is_strict: true }
+        ScriptServer { name, port, observer, sessions, busy_sessions: BTreeSet::new(), is_strict: true }
     }
 
     fn session(&mut self, name: &str) -> &mut Session {
@@ -53,7 +53,10 @@ impl Server {
     }
 
     /// Waits until the session's request has finished or blocked. Returns its blockers, or `None` if it has finished.
-    pub(super) fn wait_until_done_or_blocked(&mut self, name: &str) -> Result<Option<Blockers>, String> {
+    pub(super) fn wait_until_done_or_blocked(
+        &mut self,
+        name: &str,
+    ) -> Result<Option<BlockingSessions>, String> {
         let question = format!("SELECT unnest(pg_blocking_pids({}))", self.session(name).pid);
         let (started, mut earlier) = (Instant::now(), Vec::new());
         while started.elapsed() < HANG_TIMEOUT {
@@ -74,7 +77,7 @@ impl Server {
     }
 
     pub(super) fn ends_within(&mut self, name: &str, limit: Duration) -> Result<bool, String> {
-        self.session(name).ends_within(limit)
+        self.session(name).finishes_within(limit)
     }
 
     pub(super) fn wait_for_response(&mut self, name: &str) -> Result<Vec<Message>, String> {

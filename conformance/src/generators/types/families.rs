@@ -27,7 +27,7 @@ pub const TYPE_DEFINITIONS_SQL: &str = "
 
 pub struct TypeFamily {
     /// The type names, separated by `|`. Values are parsed as the first type and cast to the others.
-    pub types: &'static str,
+    pub type_names: &'static str,
     /// The values, separated by `|`, in an order that is ascending for every type of the family. Variants of a value
     /// that some of the types consider equal are separated by `~`.
     pub values: &'static str,
@@ -40,14 +40,14 @@ pub struct TypeFamily {
 impl TypeFamily {
     const fn new(
         index_methods: &'static [&'static str],
-        types: &'static str,
+        type_names: &'static str,
         values: &'static str,
     ) -> TypeFamily {
-        TypeFamily { types, values, index_methods, is_tested_in_keys: true }
+        TypeFamily { type_names, values, index_methods, is_tested_in_keys: true }
     }
 
     pub fn is_array(&self) -> bool {
-        self.types.contains("[]")
+        self.type_names.contains("[]")
     }
 }
 

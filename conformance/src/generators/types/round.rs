@@ -25,7 +25,7 @@ impl<'a> FamilyGenerator<'a> {
         let templates = match self.rng.below(12) {
             // PostgreSQL fails on foreign keys of arrays with a type modifier.
             0 if self.family.is_tested_in_keys
-                && !self.family.types.contains(")[]")
+                && !self.family.type_names.contains(")[]")
                 && self.rng.chance(50) =>
             {
                 FOREIGN_KEY_STATEMENTS
@@ -106,16 +106,18 @@ impl<'a> FamilyGenerator<'a> {
     }
 
     fn fill_placeholder(&mut self, placeholder: &str) -> String {
-        let source = self.family.types.split('|').next().unwrap_or_default();
+        let source = self.family.type_names.split('|').next().unwrap_or_default();
         match placeholder {
             "a" | "b" | "c" => self.random_operand(placeholder),
-            "column" => self.pick_from_list(self.family.types, '|').into(),
+            "column" => self.pick_from_list(self.family.type_names, '|').into(),
             // PostgreSQL's referential actions affect the rows of other keys if only the referencing column ignores
             // case.
-            "referenced" if self.family.types.contains("caseless") => self.expand("{type} COLLATE caseless"),
+            "referenced" if self.family.type_names.contains("caseless") => {
+                self.expand("{type} COLLATE caseless")
+            }
             "referenced" => self.fill_placeholder("column"),
             "type" => {
-                self.pick_from_list(self.family.types, '|').split(' ').next().unwrap_or_default().into()
+                self.pick_from_list(self.family.type_names, '|').split(' ').next().unwrap_or_default().into()
             }
             // Only the first variant of a value is valid in every type.
             "literal" => {

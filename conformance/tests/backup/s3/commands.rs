@@ -5,7 +5,7 @@ use crate::paused::PausedCommand;
 use crate::{DataDir, location_setting, restore, run_redoubt, start, wait_until};
 use redoubt_conformance::members::{MemberProcess, cluster_status};
 use redoubt_conformance::s3::{ProxyMode, S3Server};
-use redoubt_conformance::{Daemon, Server, etcd_path, redoubt_binary, unused_ports};
+use redoubt_conformance::{Daemon, Server, etcd_path, redoubt_binary, unused_port_range};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -55,7 +55,7 @@ fn a_promotion_sees_the_end_of_a_backtrack_through_a_slow_store() {
 
 /// Starts an etcd with a new single-copy cluster. Returns it and the option that joins the cluster.
 fn start_etcd_cluster(dir: &Path) -> (Daemon, String) {
-    let port = unused_ports(2);
+    let port = unused_port_range(2);
     let [url, peer] = [port, port + 1].map(|port| format!("http://127.0.0.1:{port}"));
     let mut command = Command::new(etcd_path());
     command.args([

@@ -30,12 +30,12 @@ fn the_sort_order_is_selected_and_verified() {
     admin.run("UPDATE pg_database SET datcollversion = NULL WHERE datname = 'english'");
     servers.assert_succeeds(&[], &[]);
     let mut new = Client::connect_at(loopback_address(servers.redoubt.port), "english").expect("a session");
-    new.check("SELECT datcollversion FROM pg_database WHERE datname = 'english'", "glibc-2.28");
+    new.assert_result("SELECT datcollversion FROM pg_database WHERE datname = 'english'", "glibc-2.28");
     for query in [
         "SELECT string_agg(w, '|' ORDER BY w) FROM people",
         "SELECT string_agg(w, '|' ORDER BY w DESC) FROM people WHERE w BETWEEN '1-1' AND 'ann.de'",
         "SELECT min(w) || max(w) FROM people",
     ] {
-        new.check(query, &old.run(query));
+        new.assert_result(query, &old.run(query));
     }
 }

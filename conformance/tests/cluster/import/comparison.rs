@@ -78,7 +78,7 @@ fn owner_settings_apply_and_objects_missing_from_dumps_are_reported() {
             "Not moved: the access method other of public.packed",
         ],
     );
-    new.check("TABLE days", "2024-02-01");
+    new.assert_result("TABLE days", "2024-02-01");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn a_modules_own_settings_are_not_shown_on_the_target() {
     old.after_running("LOAD 'auth_delay'; ALTER ROLE postgres SET session_preload_libraries = auth_delay")
         .run("ALTER SYSTEM SET auth_delay.milliseconds = 1");
     servers.assert_succeeds(&[], &[]);
-    new.check("SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'auth_delay'", "0");
+    new.assert_result("SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'auth_delay'", "0");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_write_while_reverse_replication_starts_is_detected() {
     );
     servers.assert_fails(&["--cutover", "--way-back"], &["may lack rows"]);
     servers.assert_succeeds(&["--go-back", "--recopy"], &[]);
-    old.check(r#"TABLE " odd".t"#, "1");
+    old.assert_result(r#"TABLE " odd".t"#, "1");
 }
 
 #[test]

@@ -78,8 +78,8 @@ fn users_code_runs_under_the_databases_settings() {
         &["--cutover"],
         &["Differs: the server's SETTING timezone\n  source: America/Los_Angeles"],
     );
-    new.check("TABLE daily", "2024-01-31|6");
-    new.check("SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'redoubt'", "0");
+    new.assert_result("TABLE daily", "2024-01-31|6");
+    new.assert_result("SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'redoubt'", "0");
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn money_keeps_its_units_under_the_targets_locale() {
     servers.assert_succeeds(&[], &[]);
     old.run("INSERT INTO price VALUES (2, '2.50')");
     wait("the change arrives", || new.run("SELECT count(*) FROM price") == "2");
-    new.check("SELECT sum(amount) FROM price", "$4.00");
+    new.assert_result("SELECT sum(amount) FROM price", "$4.00");
 }
 
 #[test]
@@ -103,8 +103,8 @@ fn definitions_keep_their_operators_and_functions() {
          CREATE FUNCTION to_json(int) RETURNS json RETURN json '2'",
     );
     servers.assert_succeeds(&["--cutover"], &[]);
-    new.check("TABLE v", "|t|1");
-    new.check("SELECT pg_get_viewdef('v') LIKE '%OPERATOR(ext.<) ROW%'", "t");
+    new.assert_result("TABLE v", "|t|1");
+    new.assert_result("SELECT pg_get_viewdef('v') LIKE '%OPERATOR(ext.<) ROW%'", "t");
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn the_check_dry_runs_the_cutover_before_and_during_the_import() {
         &["--check"],
         &["public.t differs (1 rows on the source, 2 on the target)", "found: 1"],
     );
-    new.check("SELECT subenabled, ispopulated FROM pg_subscription, pg_matviews", "t|f");
+    new.assert_result("SELECT subenabled, ispopulated FROM pg_subscription, pg_matviews", "t|f");
 }
 
 #[test]
@@ -200,8 +200,8 @@ fn a_stuck_table_shows_its_error_and_is_copied_again() {
     new.run("INSERT INTO t VALUES (1)");
     old.run("INSERT INTO t VALUES (1)");
     servers.assert_fails(&[], &["stuck at table public.t: duplicate key", "(n)=(1)", "--recopy"]);
-    new.check("SELECT remote_relname, sqlstate FROM redoubt_subscription_errors()", "public.t|23505");
-    new.check(
+    new.assert_result("SELECT remote_relname, sqlstate FROM redoubt_subscription_errors()", "public.t|23505");
+    new.assert_result(
         "SET LOCAL ROLE pg_monitor; SELECT redoubt_subscription_errors()",
         "42501 permission denied for function redoubt_subscription_errors",
     );
@@ -259,9 +259,9 @@ fn reverse_replication_handles_tables_without_keys() {
     old.run("CREATE TABLE later (n int)");
     servers.assert_succeeds(&with(&["--go-back"]), &["Compared and equal: 7 tables"]);
     assert_eq!(dump(&program, &servers.source_uri), dump(&program, &servers.target_uri));
-    old.check("TABLE above", "1");
+    old.assert_result("TABLE above", "1");
     for server in [&mut old, &mut new] {
-        server.check(SOURCE_LEFTOVERS_QUERY, "");
+        server.assert_result(SOURCE_LEFTOVERS_QUERY, "");
     }
 }
 
@@ -271,7 +271,7 @@ fn reverse_replication_can_be_aborted_started_later_and_cut_over_while_stuck() {
     old.run("CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE kept (n int PRIMARY KEY)");
     servers.assert_succeeds(&["--cutover", "--way-back"], &[]);
     servers.assert_succeeds(&["--abort"], &["Reverse replication is stopped"]);
-    new.check(SOURCE_LEFTOVERS_QUERY, "");
+    new.assert_result(SOURCE_LEFTOVERS_QUERY, "");
     servers.assert_fails(&["--go-back"], &["no reverse replication"]);
     old.run("INSERT INTO kept VALUES (7)");
     servers.assert_fails(&["--cutover", "--way-back"], &["public.kept has changed"]);
@@ -280,7 +280,7 @@ fn reverse_replication_can_be_aborted_started_later_and_cut_over_while_stuck() {
     new.run("INSERT INTO t VALUES (1), (2); ALTER TABLE t DROP CONSTRAINT t_pkey; UPDATE t SET n = n * 2");
     servers.assert_fails(&["--go-back"], &["is stuck", "--recopy"]);
     servers.assert_succeeds(&["--go-back", "--recopy"], &["Only on the source: CONSTRAINT public t t_pkey"]);
-    old.check("SELECT sum(n) FROM t; TABLE kept", "6\n7");
+    old.assert_result("SELECT sum(n) FROM t; TABLE kept", "6\n7");
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn a_database_that_sets_a_role_is_imported() {
     );
     servers.assert_succeeds(&[], &[]);
     servers.assert_succeeds(&["--cutover"], &[]);
-    new.check("TABLE stock", "1");
+    new.assert_result("TABLE stock", "1");
 }
 
 #[test]
@@ -319,7 +319,10 @@ fn a_second_attempt_recreates_the_roles_of_the_first() {
         new.run("DROP DATABASE shop");
         old.run("UPDATE t SET n = -1");
         servers.assert_succeeds(&[], &[]);
-        new.check("SELECT 'search_path=sales' = ANY (rolconfig) FROM pg_roles WHERE rolname = 'clerk'", "t");
+        new.assert_result(
+            "SELECT 'search_path=sales' = ANY (rolconfig) FROM pg_roles WHERE rolname = 'clerk'",
+            "t",
+        );
         assert!(!servers.assert_succeeds(&["--check"], &[]).contains("unfinished"));
         // While an import is replicating, the roles belong to it.
         target(&mut servers, "other");
@@ -340,7 +343,7 @@ fn a_second_attempt_recreates_the_roles_of_the_first() {
             &["--cutover"],
             &["ROLE clerk is taken over", "Not moved: ROLE SETTING shared work_mem"],
         );
-        new.check(ROLES_QUERY, &old.run(ROLES_QUERY));
+        new.assert_result(ROLES_QUERY, &old.run(ROLES_QUERY));
     }
 }
 
@@ -350,7 +353,7 @@ fn no_import_takes_over_a_role_that_is_in_use() {
     let mark = |role: &str| format!("ALTER ROLE {role} SET redoubt_import.unfinished = elsewhere");
     old.run("CREATE ROLE shared; CREATE TABLE t (n int PRIMARY KEY)");
     new.run("CREATE ROLE shared; CREATE ROLE stranger");
-    new.check(
+    new.assert_result(
         &format!("SET LOCAL ROLE shared; {}", mark("shared")),
         "42501 permission denied to set parameter \"redoubt_import.unfinished\"",
     );
@@ -358,5 +361,5 @@ fn no_import_takes_over_a_role_that_is_in_use() {
     // Mark the roles as another import would have.
     new.run(&["shared", "stranger"].map(mark).join("; "));
     servers.assert_succeeds(&["--cutover"], &[]);
-    new.check("SELECT rolname FROM pg_roles WHERE rolconfig::text ~ 'unfinished'", "stranger");
+    new.assert_result("SELECT rolname FROM pg_roles WHERE rolconfig::text ~ 'unfinished'", "stranger");
 }

@@ -36,11 +36,11 @@ fn a_live_postgis_database_is_imported() {
         "SELECT id FROM places WHERE ST_DWithin(at, 'POINT(180 60)', 100000) ORDER BY 1",
         "SELECT round(max(ST_Distance(on_moon, ST_Point(0, 0, 990001)))) FROM craters",
     ] {
-        new.check(sql, &old.run(sql));
+        new.assert_result(sql, &old.run(sql));
     }
     new.run("UPDATE places SET shape = 'POINT(7 8)' WHERE id = 2");
     servers.assert_succeeds(&["--go-back"], &[]);
-    old.check("SELECT ST_AsText(shape) FROM places WHERE id = 2", "POINT(7 8)");
+    old.assert_result("SELECT ST_AsText(shape) FROM places WHERE id = 2", "POINT(7 8)");
 }
 
 #[test]
@@ -91,5 +91,5 @@ fn unused_postgis_add_on_extensions_are_skipped() {
     servers.assert_succeeds(&[], &[&left_out(topology), &left_out(geocoder)]);
     let said = servers.assert_succeeds(&["--cutover"], &["Left out: EXTENSION postgis_topology, since"]);
     assert!(!said.contains("belongs to extension postgis_t"), "{said}");
-    new.check("SELECT ST_AsText(at), near(at) FROM places", "POINT(1 2)|t");
+    new.assert_result("SELECT ST_AsText(at), near(at) FROM places", "POINT(1 2)|t");
 }

@@ -43,10 +43,13 @@ fn the_master_user_can_import_and_rds_service_roles_are_skipped() {
         wait_for(&mut new, "SELECT count(*) FROM orders", "2");
         let report = servers.assert_succeeds(&["--cutover"], &[]);
         assert!(![" rds", "Differs", "Only on"].iter().any(|word| report.contains(word)), "{report}");
-        old.check(SOURCE_LEFTOVERS_QUERY, "");
+        old.assert_result(SOURCE_LEFTOVERS_QUERY, "");
         let offered = ["iam", "password", "replication", "superuser"]
             .map(|name| format!("rds_{name}{{redoubt_rds_role=on}}"));
-        new.check(ROLES_QUERY, &format!("rds_ad {}", offered.join(" ")));
-        new.check("SET ROLE master; CREATE EXTENSION dblink; SET ROLE app; SELECT max(id) FROM orders", "2");
+        new.assert_result(ROLES_QUERY, &format!("rds_ad {}", offered.join(" ")));
+        new.assert_result(
+            "SET ROLE master; CREATE EXTENSION dblink; SET ROLE app; SELECT max(id) FROM orders",
+            "2",
+        );
     }
 }

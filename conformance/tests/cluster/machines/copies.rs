@@ -30,7 +30,8 @@ fn wait_for_status(dir: &Path, copies: usize, missing: i32, tolerated: i32) {
 #[test]
 fn restores_and_clones_choose_their_own_copies() {
     let site = LoopbackCluster::new();
-    let start = |name: &str, words: &[&str]| Server::start_with(&site.home.join(name), site.port(1), words);
+    let start =
+        |name: &str, words: &[&str]| Server::start_with(&site.root_dir.join(name), site.port(1), words);
     assert_fails_with(site.run("start -D one --copies 2"), "expected 1, 3 or 6");
     let server = start("one", &["--copies=1", "--segment-pages=1024", "-carchive_mode=on"]);
     server.psql(FILL_VOLUME_SQL);
@@ -68,7 +69,7 @@ fn restores_and_clones_choose_their_own_copies() {
 fn three_node_processes_tolerate_losing_one_and_repair_it() {
     let site = LoopbackCluster::new();
     let words = ["--processes", "--copies=3", "--segment-pages=1024", "-crestart_after_crash=off"];
-    let server = Server::start_with(&site.home.join("data"), site.port(1), &words);
+    let server = Server::start_with(&site.root_dir.join("data"), site.port(1), &words);
     server.psql(FILL_VOLUME_SQL);
     let lose = |node: &str| {
         wait("three copies", || {
@@ -116,6 +117,6 @@ fn machines_with_fewer_copies_move_segments_and_restart() {
         site.run("ctl node remove 1 -D i1").expect("removed");
         site.start("i1");
         assert_eq!(site.run_sql(COUNT_QUERY), "1100");
-        wait_for_status(&site.home.join("i1"), copies, 0, copies as i32 / 2);
+        wait_for_status(&site.root_dir.join("i1"), copies, 0, copies as i32 / 2);
     }
 }

@@ -19,7 +19,7 @@ fn single_node_cluster() -> LoopbackCluster {
     site.start("etcd");
     let settings = "work_mem = 7MB\neffective_cache_size = 3GB\narchive_mode = on";
     for (name, text) in [("postgresql.conf", settings), ("pg_hba.conf", HBA_RULES)] {
-        fs::write(site.home.join(name), text).expect("written");
+        fs::write(site.root_dir.join(name), text).expect("written");
     }
     let init = format!(
         "cluster init --if-missing --copies 1 --config . --metadata etcd://{}",
@@ -34,16 +34,17 @@ fn single_node_cluster() -> LoopbackCluster {
 
 fn replace_configuration(site: &LoopbackCluster, settings: &str, rules: &str) -> Result<String, String> {
     let input = json!({ "postgresql.conf": settings, "pg_hba.conf": rules });
-    fs::write(site.home.join("input"), input.to_string()).expect("written");
+    fs::write(site.root_dir.join("input"), input.to_string()).expect("written");
     site.run_shell(&format!("'{}' ctl config replace -D n1 <input", redoubt_binary().display()))
 }
 
 /// Creates a stopped server with different settings, and its archive in `archive`.
 fn create_source_server(site: &LoopbackCluster) {
-    let server = Server::start(&site.home.join("old"));
+    let server = Server::start(&site.root_dir.join("old"));
     server.psql("ALTER SYSTEM SET archive_mode = on");
     server.psql("ALTER SYSTEM SET work_mem = '1MB'");
-    server.psql(&format!("ALTER SYSTEM SET redoubt.archive_location = '{}/archive'", site.home.display()));
+    server
+        .psql(&format!("ALTER SYSTEM SET redoubt.archive_location = '{}/archive'", site.root_dir.display()));
     let server = Server::start(&server.kill());
     server.psql("CREATE TABLE t AS SELECT 42");
     site.run("ctl backup create -D old").expect("a backup");
@@ -110,8 +111,8 @@ fn a_restore_can_be_repeated_and_keeps_the_configuration() {
 
 /// Makes the next member or command that starts pause at the named step. Returns the path of a file that exists while
 /// it is paused.
-fn pause_at(site: &mut LoopbackCluster, step: &str) -> std::path::PathBuf {
-    let steps = site.home.join("steps");
+fn pause_at_step(site: &mut LoopbackCluster, step: &str) -> std::path::PathBuf {
+    let steps = site.root_dir.join("steps");
     fs::create_dir_all(&steps).and_then(|()| fs::write(steps.join(step), "")).expect("written");
     site.environment.insert("REDOUBT_TEST_STEPS", steps.display().to_string());
     steps.join("waiting")
@@ -122,9 +123,9 @@ fn a_restore_killed_after_creating_its_volume_completes_its_directory() {
     for step in ["directory-finished", "directory-partly-moved"] {
         let mut site = single_node_cluster();
         create_source_server(&site);
-        let (waiting, words) = (pause_at(&mut site, step), "restore --from archive -D i1");
+        let (waiting, words) = (pause_at_step(&mut site, step), "restore --from archive -D i1");
         let mut command = std::process::Command::new(redoubt_binary());
-        command.args(words.split(' ')).envs(&site.environment).current_dir(&site.home);
+        command.args(words.split(' ')).envs(&site.environment).current_dir(&site.root_dir);
         let mut killed = command.spawn().expect("the binary starts");
         wait(step, || waiting.exists());
         killed.kill().and_then(|()| killed.wait()).expect("it ends");
@@ -144,7 +145,7 @@ fn an_interrupted_promotion_keeps_the_point_in_time_stored_on_the_nodes() {
     let mut site = single_node_cluster();
     create_source_server(&site);
     site.run("restore --standby --from archive -D i1").expect("a standby");
-    let waiting = pause_at(&mut site, "volume-filled");
+    let waiting = pause_at_step(&mut site, "volume-filled");
     site.start("i1");
     site.run_sql("SELECT");
     let status: Value = site.run("ctl status --json -D i1").expect("a status").parse().expect("JSON");
@@ -153,7 +154,7 @@ fn an_interrupted_promotion_keeps_the_point_in_time_stored_on_the_nodes() {
     site.run_shell(&format!("kill -9 {}", status["standby"]["pid"])).expect("killed");
     site.wait_for_exit("i1");
 
-    let old = Server::start(&site.home.join("old"));
+    let old = Server::start(&site.root_dir.join("old"));
     old.psql("INSERT INTO t VALUES (43)");
     let lsn = old.psql("SELECT pg_switch_wal()");
     assert_eq!(old.stop(), Some(0));

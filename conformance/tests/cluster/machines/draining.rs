@@ -16,7 +16,7 @@ fn start_two_machines(drain_s: u32) -> LoopbackCluster {
     site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
     site.environment.insert("REDOUBT_DRAIN_SECONDS", drain_s.to_string());
     site.start("n1");
-    site.arguments = "-credoubt.writer_lease_ms=10s -credoubt.switchover_wait_ms=60s".into();
+    site.extra_arguments = "-credoubt.writer_lease_ms=10s -credoubt.switchover_wait_ms=60s".into();
     site.start("i1");
     site.run_sql("CREATE TABLE t ()");
     site.start("i2");
@@ -53,11 +53,11 @@ fn transactions_end_before_their_machine_stops() {
     assert!(site.try_sql(1, "SELECT").is_err(), "it takes no new clients");
     for mut client in writing.into_iter().chain(reading) {
         client.run("COMMIT");
-        client.check("INSERT INTO t DEFAULT VALUES", DRAINED_ERROR);
+        client.assert_result("INSERT INTO t DEFAULT VALUES", DRAINED_ERROR);
     }
     // The instance must exit although the idle clients have not closed their sockets.
     site.wait_for_exit("i1");
-    elsewhere.check("SELECT count(*) FROM t", "3");
+    elsewhere.assert_result("SELECT count(*) FROM t", "3");
     site.start("i1");
     assert_eq!(site.run_sql("SELECT count(*) FROM t"), "3");
 }
@@ -68,7 +68,7 @@ fn an_open_transaction_delays_a_stop_only_until_the_drain_timeout() {
     let mut open = Client::connect(site.port(2)).after_running(OPEN_TRANSACTION_SQL);
     site.stop("i2");
     assert!(site.read_log("i2").contains("still open after --drain-seconds"));
-    open.check("COMMIT", "closed");
+    open.assert_result("COMMIT", "closed");
     assert_eq!(site.run_sql("SELECT count(*) FROM t"), "0");
     site.environment.remove("REDOUBT_JOIN");
     assert_fails_with(site.run(&format!("start -D alone -p {}", site.port(3))), "need --join");

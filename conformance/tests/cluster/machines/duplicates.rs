@@ -7,7 +7,7 @@ use redoubt_conformance::{Server, members, redoubt_binary};
 #[test]
 fn a_copy_of_a_cluster_does_not_connect_to_the_nodes_of_the_original() {
     let (site, words) = (LoopbackCluster::new(), ["--processes", "--copies=1"]);
-    let original = Server::start_with(&site.home.join("original"), site.port(1), &words);
+    let original = Server::start_with(&site.root_dir.join("original"), site.port(1), &words);
     original.psql("CREATE TABLE t AS SELECT generate_series(1, 100)");
     let pids = ["writer", "node-1"].map(|member| members::member_pid(&original.dir, member));
     site.run_shell(&format!("kill -STOP {}", pids.join(" "))).expect("signalled");
@@ -15,7 +15,7 @@ fn a_copy_of_a_cluster_does_not_connect_to_the_nodes_of_the_original() {
     site.run_shell(&format!("cp -a original copy; kill -CONT {}", pids.join(" "))).expect("signalled");
 
     // Start the writer first, so that it looks up its node before the copy's node is running.
-    let (dir, port) = (site.home.join("copy"), site.port(2));
+    let (dir, port) = (site.root_dir.join("copy"), site.port(2));
     let _writer =
         members::MemberProcess::run(&dir, &["writer", "-p", &port.to_string(), "-cunix_socket_directories="]);
     wait("the copy's store is used", || site.run_shell("diff -r original/meta copy/meta").is_err());
@@ -45,7 +45,7 @@ fn a_member_cannot_run_twice() {
     site.run_sql("INSERT INTO t VALUES (2)");
 
     // A node that is moved while it is suspended exits when it resumes, instead of running alongside its successor.
-    let first = site.home.join("n1");
+    let first = site.root_dir.join("n1");
     members::send_signal(&first, "node-1", "-STOP");
     site.run_shell("rm -r n2; cp -a n1 n2").expect("copied");
     site.start("n2");

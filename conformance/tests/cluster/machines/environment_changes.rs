@@ -8,7 +8,7 @@ use redoubt_conformance::{ShiftedClock, read_metrics, unused_port};
 
 /// Starts etcd, a node and a writer. Returns a function that takes whether etcd should be writable, and waits until the
 /// writer's metric reports that state.
-fn start(site: &mut LoopbackCluster) -> impl Fn(bool) + use<> {
+fn start_etcd_and_members(site: &mut LoopbackCluster) -> impl Fn(bool) + use<> {
     site.zones = "a";
     site.start("etcd");
     let url =
@@ -16,9 +16,9 @@ fn start(site: &mut LoopbackCluster) -> impl Fn(bool) + use<> {
     let token = site.run(&format!("cluster init --copies 1 --segment-pages 1024 --metadata {url}"));
     site.environment.insert("REDOUBT_JOIN", token.expect("a token"));
     let port = unused_port();
-    site.arguments = format!("-credoubt.metrics_address={}", loopback_address(port));
+    site.extra_arguments = format!("-credoubt.metrics_address={}", loopback_address(port));
     site.start("n1 i1");
-    site.arguments.clear();
+    site.extra_arguments.clear();
     site.run_sql("CREATE TABLE IF NOT EXISTS t ()");
     move |is_writable| {
         wait("the metric", || read_metrics(port, ["redoubt_metadata_writable"]) == Ok([is_writable.into()]))
@@ -38,7 +38,7 @@ fn switch_over(site: &LoopbackCluster) {
 #[test]
 fn a_full_etcd_is_reported_and_the_writer_keeps_running() {
     let mut site = LoopbackCluster::new();
-    let wait_for_metric = start(&mut site);
+    let wait_for_metric = start_etcd_and_members(&mut site);
     add_reader(&mut site);
     let alarm = |action| {
         let request = format!(r#"{{"action": "{action}", "alarm": "NOSPACE", "memberID": "1"}}"#);
@@ -66,7 +66,7 @@ fn renewed_certificates_for_etcd_are_read() {
         ("REDOUBT_ETCD_KEY", "client.key"),
     ];
     site.environment.extend(files.map(|(variable, file)| (variable, file.into())));
-    let wait_for_metric = start(&mut site);
+    let wait_for_metric = start_etcd_and_members(&mut site);
     add_reader(&mut site);
     site.stop("etcd");
     wait_for_metric(false);
@@ -80,7 +80,7 @@ fn renewed_certificates_for_etcd_are_read() {
 fn etcd_passwords_can_be_set_before_etcd_requires_them_and_changed_later() {
     let mut site = LoopbackCluster::new();
     site.environment.insert("REDOUBT_ETCD_USER", "root:old".into());
-    let wait_for_metric = start(&mut site);
+    let wait_for_metric = start_etcd_and_members(&mut site);
     for (method, request) in [
         ("user/add", r#"{"name": "root", "password": "new"}"#),
         ("user/grant", r#"{"user": "root", "role": "root"}"#),
@@ -99,7 +99,7 @@ fn etcd_passwords_can_be_set_before_etcd_requires_them_and_changed_later() {
 #[test]
 fn members_restart_at_other_addresses() {
     let mut site = LoopbackCluster::new();
-    let _metric = start(&mut site);
+    let _metric = start_etcd_and_members(&mut site);
     site.environment.clear();
     for (arguments, address) in [
         ("", "127.0.0.1"),
@@ -111,7 +111,7 @@ fn members_restart_at_other_addresses() {
         // Pretend that the members last ran at an address that this machine does not have.
         site.run_shell(r#"sed -i 's/"address": "[^"]*"/"address": "192.0.2.77"/' */machine.json"#)
             .expect("edited");
-        site.arguments = arguments.into();
+        site.extra_arguments = arguments.into();
         site.start("n1 i1");
         site.run_sql("INSERT INTO t DEFAULT VALUES");
         assert!(site.read_log("n1").rsplit("listen=").next().is_some_and(|last| last.starts_with(address)));
@@ -123,7 +123,7 @@ fn members_restart_at_other_addresses() {
 #[test]
 fn a_stopped_spare_does_not_block_a_volume_with_one_copy() {
     let mut site = LoopbackCluster::new();
-    let _metric = start(&mut site);
+    let _metric = start_etcd_and_members(&mut site);
     site.start("n2");
     site.stop("n2 i1");
     site.start("i1");

@@ -22,11 +22,11 @@ fn expired_tokens_and_removed_members_are_rejected() {
     assert_fails_with(site.run(&format!("{JOIN_COMMAND} --join {short}")), "the token has expired");
     site.run("cluster token --revoke-all -D n1").expect("revoked");
     assert_fails_with(site.run(JOIN_COMMAND), "the token was revoked");
-    assert!(!site.home.join("new").exists());
+    assert!(!site.root_dir.join("new").exists());
 
     site.environment.insert("REDOUBT_JOIN", site.run("cluster token -D n1").expect("a token"));
     site.start("n2 i1");
-    wait("the instance runs", || site.home.join("i1/instance-1/pid").exists());
+    wait("the instance runs", || site.root_dir.join("i1/instance-1/pid").exists());
     site.run("ctl node remove 2 -D n1").and(site.run("cluster remove-instance 1 -D n1")).expect("removed");
     for (name, message) in [("n2", "node 2 was removed"), ("i1", "instance 1 was removed")] {
         site.wait_for_exit(name);
@@ -43,7 +43,7 @@ fn expired_tokens_and_removed_members_are_rejected() {
 /// Creates TLS certificates. They have no common names, because etcd's gateway rejects a certificate with a common name
 /// when passwords are used.
 pub(super) fn make_certificates(site: &LoopbackCluster) {
-    let write = |name: String, pem: String| fs::write(site.home.join(name), pem).expect("written");
+    let write = |name: String, pem: String| fs::write(site.root_dir.join(name), pem).expect("written");
     let draft = |name: &str| {
         let mut params = CertificateParams::new(["127.0.0.1".into()]).expect("an address");
         params.distinguished_name = DistinguishedName::new();
@@ -105,7 +105,7 @@ fn three_machines_with_format_3_directories_start() {
     let mut site = LoopbackCluster::new();
     let packed =
         File::open(redoubt_conformance::project_path("conformance/upgrade/format-3-machines.tar.zst"));
-    let unpacked = File::create(site.home.join("all.tar")).expect("a file");
+    let unpacked = File::create(site.root_dir.join("all.tar")).expect("a file");
     zstd::stream::copy_decode(packed.expect("it is committed"), unpacked).expect("it unpacks");
     let here =
         format!("sed -i s/ETCD_ADDRESS/{}/ */machine.json token.json", loopback_address(site.etcd_port()));
@@ -113,7 +113,7 @@ fn three_machines_with_format_3_directories_start() {
         site.run_shell(&format!("tar -xf all.tar && {here} && basenc -w0 --base64url token.json | tr -d ="));
     site.start("etcd");
     let keys: Value =
-        serde_json::from_slice(&fs::read(site.home.join("etcd.json")).expect("read")).expect("JSON");
+        serde_json::from_slice(&fs::read(site.root_dir.join("etcd.json")).expect("read")).expect("JSON");
     for entry in keys.as_array().expect("a list") {
         site.etcd_request("kv/put", &json!({ "key": entry["key"], "value": entry["value"] }).to_string())
             .expect("put");

@@ -15,7 +15,7 @@ pub const NODE_NAMES: &str = "n1 n2 n3 n4 n5 n6";
 const INSTANCE_SETTINGS: &str = "-cunix_socket_directories= -cshared_buffers=8MB -credoubt.file_cache_size=0";
 
 pub struct LoopbackCluster {
-    pub home: PathBuf,
+    pub root_dir: PathBuf,
     pub environment: BTreeMap<&'static str, String>,
     /// Whether etcd uses TLS. It then reads `ca.pem`, `etcd.pem` and `etcd.key` from `home`, and requires client
     /// certificates.
@@ -23,7 +23,7 @@ pub struct LoopbackCluster {
     /// The nodes' zones, one letter each, assigned cyclically.
     pub zones: &'static str,
     /// Extra command-line arguments for the cluster members that are started from now on.
-    pub arguments: String,
+    pub extra_arguments: String,
     pub clock: Option<ShiftedClock>,
     processes: BTreeMap<String, Child>,
     first_port: u16,
@@ -37,11 +37,11 @@ impl LoopbackCluster {
             (MACHINE_LOCK.read().expect("no panic"), reserve_ports());
         let (environment, processes) = Default::default();
         Self {
-            home: scratch_dir("site"),
+            root_dir: scratch_dir("site"),
             environment,
             has_tls: false,
             zones: "aabbcc",
-            arguments: String::new(),
+            extra_arguments: String::new(),
             clock: None,
             processes,
             first_port,
@@ -54,11 +54,11 @@ impl LoopbackCluster {
     pub fn new_initialised() -> Self {
         let mut site = Self::new();
         site.start("etcd");
-        site.init(site.etcd_port());
+        site.init_cluster(site.etcd_port());
         site
     }
 
-    pub fn init(&mut self, port: u16) {
+    pub fn init_cluster(&mut self, port: u16) {
         let token = self
             .run(&format!("cluster init --segment-pages 1024 --metadata etcd://{}", loopback_address(port)));
         self.environment.insert("REDOUBT_JOIN", token.expect("a token"));
@@ -86,14 +86,14 @@ impl LoopbackCluster {
                     let zone = self.zones.chars().cycle().nth(usize::from(id - 1)).expect("a zone");
                     (
                         redoubt_binary(),
-                        format!("node -D {name} --zone {zone} -credoubt.shards=1 {}", self.arguments),
+                        format!("node -D {name} --zone {zone} -credoubt.shards=1 {}", self.extra_arguments),
                     )
                 }
                 "i" => {
                     let ports = format!("-p {} -credoubt.data_api_port={}", self.port(id), self.port(id) + 5);
                     (
                         redoubt_binary(),
-                        format!("start -D {name} {ports} {INSTANCE_SETTINGS} {}", self.arguments),
+                        format!("start -D {name} {ports} {INSTANCE_SETTINGS} {}", self.extra_arguments),
                     )
                 }
                 _ => {
@@ -110,13 +110,14 @@ impl LoopbackCluster {
             };
             let starts = |site: &Self| site.read_log(name).matches("storage node is ready").count();
             let before = starts(self);
-            let log = File::options().create(true).append(true).open(self.home.join(format!("{name}.log")));
+            let log =
+                File::options().create(true).append(true).open(self.root_dir.join(format!("{name}.log")));
             let child = self.command(program, &words).stderr(log.expect("a log")).process_group(0).spawn();
             self.processes.insert(name.into(), child.expect("it starts"));
             wait(name, || match name {
                 "etcd" => self.etcd_request("cluster/member/list", "{}").is_ok(),
                 _ if name.starts_with('n') => starts(self) > before,
-                _ => self.home.join(name).join("REDOUBT_VERSION").exists(),
+                _ => self.root_dir.join(name).join("REDOUBT_VERSION").exists(),
             });
         }
     }
@@ -146,7 +147,7 @@ impl LoopbackCluster {
 
     pub fn command(&self, program: PathBuf, words: &str) -> Command {
         let mut command = Command::new(program);
-        command.args(words.split_whitespace()).envs(&self.environment).current_dir(&self.home);
+        command.args(words.split_whitespace()).envs(&self.environment).current_dir(&self.root_dir);
         if let Some(clock) = &self.clock {
             clock.apply_to(&mut command);
         }
@@ -183,7 +184,7 @@ impl LoopbackCluster {
     }
 
     pub fn read_log(&self, name: &str) -> String {
-        fs::read_to_string(self.home.join(format!("{name}.log"))).unwrap_or_default()
+        fs::read_to_string(self.root_dir.join(format!("{name}.log"))).unwrap_or_default()
     }
 }
 
@@ -200,7 +201,7 @@ impl Drop for LoopbackCluster {
         if std::thread::panicking() {
             eprintln!("{}", self.read_log("i1"));
         } else {
-            let _still_written = fs::remove_dir_all(&self.home);
+            let _still_written = fs::remove_dir_all(&self.root_dir);
         }
     }
 }

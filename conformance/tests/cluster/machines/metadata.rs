@@ -26,7 +26,7 @@ fn create_key(site: &LoopbackCluster, dir: &str) -> String {
     printed.replace("AWS_ACCESS_KEY_ID=", "").replace("\nAWS_SECRET_ACCESS_KEY=", ":")
 }
 
-fn with_etcd_stopped(site: &mut LoopbackCluster, line: &str) {
+fn run_with_etcd_stopped(site: &mut LoopbackCluster, line: &str) {
     site.stop("etcd");
     site.run_shell(line).expect(line);
     site.start("etcd");
@@ -36,11 +36,11 @@ fn with_etcd_stopped(site: &mut LoopbackCluster, line: &str) {
 fn an_old_backup_of_etcd_is_brought_up_to_date() {
     let mut site = LoopbackCluster::new_initialised();
     site.start(NODE_NAMES);
-    with_etcd_stopped(&mut site, "cp -a etcd before-the-volume");
+    run_with_etcd_stopped(&mut site, "cp -a etcd before-the-volume");
     site.start("i1");
     site.run_sql("SELECT 1");
     let dropped = create_key(&site, "i1");
-    with_etcd_stopped(&mut site, "cp -a etcd backup");
+    run_with_etcd_stopped(&mut site, "cp -a etcd backup");
 
     site.run_sql(&create_large_table_sql("a"));
     site.start("n7");
@@ -51,7 +51,7 @@ fn an_old_backup_of_etcd_is_brought_up_to_date() {
     }
     site.wait_for_exit("n1");
     site.stop("i1 n2 n3 n4 n5 n6 n7");
-    with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
+    run_with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
     // Without zone c, every quorum needs the node that is missing from the etcd backup.
     site.start("n2 n3 n4 n7 i1");
     assert_eq!(site.run_sql(&total_rows_query("a")), "1100");
@@ -60,10 +60,10 @@ fn an_old_backup_of_etcd_is_brought_up_to_date() {
 
     // Restore old backups of etcd while the writer is running, and then while only the nodes are.
     site.start("n5 n6");
-    with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
+    run_with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
     site.run_sql(&create_large_table_sql("b"));
     site.stop("i1");
-    with_etcd_stopped(&mut site, "rm -r etcd && cp -a before-the-volume etcd");
+    run_with_etcd_stopped(&mut site, "rm -r etcd && cp -a before-the-volume etcd");
     site.start("i1");
     assert_eq!(site.run_sql(&total_rows_query("a b")), "2200");
 }
@@ -112,7 +112,7 @@ fn logins_survive_the_loss_of_etcd_and_one_command_rebuilds_it() {
 fn the_metadata_files_of_a_single_machine_are_rebuilt_at_its_start() {
     for (mode, folders) in [(&[][..], "meta volume/metadata"), (&["--processes"], "meta")] {
         let site = LoopbackCluster::new();
-        let dir = site.home.join("data");
+        let dir = site.root_dir.join("data");
         let start = |more: &[&str]| Server::start_with(&dir, site.port(1), &[mode, more].concat());
         let epoch = || members::cluster_status(&dir)["writer"]["volume_epoch"].as_u64().expect("an epoch");
         assert_eq!(start(&["--segment-pages=1024"]).stop(), Some(0));
@@ -187,7 +187,7 @@ fn every_metadata_write_tolerates_a_lost_response() {
         }
     });
     site.start("etcd");
-    site.init(proxy_port);
+    site.init_cluster(proxy_port);
     site.start(&format!("{NODE_NAMES} i1"));
     site.run_sql("SELECT 1");
     site.try_sql(1, &create_large_table_sql("a")).expect("the client notices nothing");

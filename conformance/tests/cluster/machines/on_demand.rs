@@ -22,7 +22,7 @@ fn start_nodes_and_parent(archive: &str, rows: u32) -> (LoopbackCluster, Server)
         loopback_address(site.etcd_port())
     );
     let token = site.run(&init).expect("a token");
-    let steps = site.home.display().to_string();
+    let steps = site.root_dir.display().to_string();
     let environment = [
         ("REDOUBT_JOIN", &*token),
         ("REDOUBT_TEST_STEPS", &*steps),
@@ -32,9 +32,9 @@ fn start_nodes_and_parent(archive: &str, rows: u32) -> (LoopbackCluster, Server)
     ];
     site.environment.extend(environment.map(|(name, value)| (name, value.to_owned())));
     site.start("n1 n2 n3");
-    site.arguments = "-cautovacuum=off".into();
+    site.extra_arguments = "-cautovacuum=off".into();
     let (dir, port, location) =
-        (site.home.join("old"), unused_port(), format!("-credoubt.archive_location={archive}"));
+        (site.root_dir.join("old"), unused_port(), format!("-credoubt.archive_location={archive}"));
     let mut command =
         Server::command(&dir, port, &["--copies=1", "-carchive_mode=on", "-cautovacuum=off", &location]);
     set_credentials(&mut command);
@@ -59,9 +59,9 @@ fn run_until_step<T>(
     step: &str,
     begin: impl FnOnce(&mut LoopbackCluster) -> T,
 ) -> T {
-    let waiting = site.home.join("waiting");
+    let waiting = site.root_dir.join("waiting");
     let _none_waited = fs::remove_file(&waiting);
-    fs::write(site.home.join(step), "").expect("written");
+    fs::write(site.root_dir.join(step), "").expect("written");
     let begun = begin(site);
     wait(step, || waiting.exists());
     begun
@@ -185,7 +185,7 @@ fn a_damaged_head_that_a_clone_retains_is_rebuilt_once() {
     let checkpoint = || site.run_shell("ls old/archive/*/head/*/index/* | head -1").unwrap_or_default();
     // Each scrub pass reports an object once.
     let passes = || {
-        let log = Server::read_log(&site.home.join("old"));
+        let log = Server::read_log(&site.root_dir.join("old"));
         let findings = log.lines().filter_map(|line| line.split_once("the scrub has found damage"));
         findings.map(|(_, object)| log.matches(object).count()).max().unwrap_or(0)
     };
@@ -236,7 +236,7 @@ fn objects_written_by_root_belong_to_the_owner_of_the_archive() {
 /// Checks that a complete local copy of the data that a clone shares with its parent is kept. Instances of release
 /// 0.4.0 create such copies.
 #[test]
-fn a_complete_origin_is_kept() {
+fn a_complete_local_copy_of_the_clone_base_is_kept() {
     let (mut site, old) = start_nodes_and_parent("archive", 100);
     let expected = old.psql(DIGEST_QUERY);
     old.kill();
@@ -245,7 +245,7 @@ fn a_complete_origin_is_kept() {
     site.run_shell("rm -r i1/origin && mv whole/origin i1").expect("moved");
     site.start("i1");
     assert_eq!(site.run_sql(DIGEST_QUERY), expected);
-    assert!(site.home.join("i1/origin/images").exists());
+    assert!(site.root_dir.join("i1/origin/images").exists());
 }
 
 #[test]
@@ -283,10 +283,10 @@ fn a_restore_continues_filling_its_nodes_after_a_failover() {
     run_on_parent_and_clone(&site, 1, &old, "DELETE FROM t WHERE n % 100 = 1");
     site.start("i2");
     wait_for_same_rows(&site, 2, &old);
-    fs::write(site.home.join("clone-detached"), "").expect("written");
+    fs::write(site.root_dir.join("clone-detached"), "").expect("written");
     site.kill("i1");
     run_on_parent_and_clone(&site, 2, &old, "DELETE FROM t WHERE n % 100 = 2");
-    wait("the second writer has filled the nodes", || !site.home.join("clone-detached").exists());
+    wait("the second writer has filled the nodes", || !site.root_dir.join("clone-detached").exists());
     site.kill("i2");
     assert_eq!(retention_hold_count(&site), 1);
     site.start("i1");

@@ -11,7 +11,7 @@ use std::path::Path;
 const FILL_GROUPS_SQL: &str = "CREATE TABLE t (i int, pad text) WITH (fillfactor = 10);
     INSERT INTO t SELECT i, repeat('x', 500) FROM generate_series(1, 1500) i";
 const SUM_QUERY: &str = "SELECT sum(i) FROM t";
-const EXPECTED_SUM: &str = "1125750";
+const SUM_QUERY_RESULT: &str = "1125750";
 /// The arguments for a cluster whose members run as separate processes. The first argument is accepted only for a new
 /// data directory.
 const PROCESS_MODE_ARGS: [&str; 4] =
@@ -35,9 +35,9 @@ fn wait_for_six_copies(dir: &Path) {
 
 /// Waits until each protection group has six caught-up segments, and their layout satisfies `condition`. The layout
 /// gives each segment's node, and whether it is a full segment (one that stores pages as well as log).
-fn wait_for_layout(site: &LoopbackCluster, condition: impl Fn(&[(u64, bool)]) -> bool) {
+fn wait_for_segment_layout(site: &LoopbackCluster, condition: impl Fn(&[(u64, bool)]) -> bool) {
     wait("the layout", || {
-        let (status, mut layout) = (members::cluster_status(&site.home.join("i1")), Vec::new());
+        let (status, mut layout) = (members::cluster_status(&site.root_dir.join("i1")), Vec::new());
         for group in members::protection_groups(&status).iter().filter(|group| group["change"].is_null()) {
             let is_complete = |s: &&Value| s["ready"] == true && s["scl"].as_u64() >= group["tail"].as_u64();
             let complete = group["segments"].as_array().into_iter().flatten().filter(is_complete);
@@ -50,20 +50,20 @@ fn wait_for_layout(site: &LoopbackCluster, condition: impl Fn(&[(u64, bool)]) ->
 #[test]
 fn three_wiped_nodes_are_refilled_at_startup_and_while_the_writer_runs() {
     let site = LoopbackCluster::new();
-    let dir = site.home.join("data");
+    let dir = site.root_dir.join("data");
     let server = Server::start_with(&dir, site.port(1), &PROCESS_MODE_ARGS);
     server.psql(FILL_GROUPS_SQL);
     server.stop();
     site.run_shell("rm -r data/node-{1,2,3}").expect("removed");
     let server = Server::start_with(&dir, site.port(1), &PROCESS_MODE_ARGS[1..]);
-    assert_eq!(server.psql(SUM_QUERY), EXPECTED_SUM);
+    assert_eq!(server.psql(SUM_QUERY), SUM_QUERY_RESULT);
     wait_for_six_copies(&dir);
 
     // Remove the other three nodes, so that only the new segments remain.
     let mut client = Client::connect(server.port);
     (4..=6).for_each(|node| members::kill_9(&dir, &format!("node-{node}")));
     site.run_shell("rm -r data/node-{4,5,6}").expect("removed");
-    client.send("INSERT INTO t VALUES (1)");
+    client.send_query("INSERT INTO t VALUES (1)");
     let nodes = ["4", "5", "6"].map(|node| members::MemberProcess::start(&dir, &["--node", node]));
     client.read_result().expect("the commit that waited");
     wait_for_six_copies(&dir);
@@ -74,27 +74,27 @@ fn three_wiped_nodes_are_refilled_at_startup_and_while_the_writer_runs() {
 }
 
 #[test]
-fn recovery_replaces_three_drained_nodes_which_then_rejoin() {
+fn three_drained_nodes_are_replaced_during_recovery_and_then_rejoin() {
     let mut site = start_filled_cluster();
     // The temporary table is left over, and dropping it at the next start needs a commit.
     let temporary = Client::connect(site.port(1)).after_running("CREATE TEMP TABLE left_over ()");
     site.stop("n1 n2 n3 i1");
     drop(temporary);
     site.start("i1 n7 n8 n9");
-    assert_eq!(site.run_sql(SUM_QUERY), EXPECTED_SUM);
+    assert_eq!(site.run_sql(SUM_QUERY), SUM_QUERY_RESULT);
     let mut client = Client::connect(site.port(1));
-    client.send("INSERT INTO t VALUES (1)");
+    client.send_query("INSERT INTO t VALUES (1)");
     for step in ["add 7", "add 8", "add 9", "drain 1", "drain 2", "drain 3"] {
         site.run(&format!("ctl node {step} -D i1")).expect(step);
     }
     client.read_result().expect("the commit that waited");
     client.run("CREATE TEMP TABLE left_over ()");
-    wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
+    wait_for_segment_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
     site.stop("i1 n5 n6");
     site.start("n1 n2 n3 i1");
     assert_eq!(site.run_sql(SUM_QUERY), "1125751");
     wait("a node that was given up learns of it", || {
-        let status = members::cluster_status(&site.home.join("n1"));
+        let status = members::cluster_status(&site.root_dir.join("n1"));
         let own = status["nodes"].as_array().into_iter().flatten().find(|node| node["node"] == 1);
         own.is_some_and(|node| node["segments"][0]["membership_epoch"].as_u64() > Some(1))
     });
@@ -106,18 +106,18 @@ fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
     site.run_sql("ALTER SYSTEM SET redoubt.replace_after_s = 3");
     site.stop("i1");
     site.start("i1");
-    wait_for_layout(&site, |_| true);
+    wait_for_segment_layout(&site, |_| true);
     let mut client = Client::connect(site.port(1));
     site.stop("n1 n2 n3");
-    client.check(SUM_QUERY, EXPECTED_SUM);
+    client.assert_result(SUM_QUERY, SUM_QUERY_RESULT);
     site.start("n7 n8 n9");
     client.run("INSERT INTO t VALUES (1)");
-    wait_for_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
+    wait_for_segment_layout(&site, |layout| layout.iter().all(|(node, _)| *node > 3));
     wait("the nodes that stay away are spares", || site.run("ctl node remove 2 -D i1").is_ok());
 
     site.start("n1");
     // The node becomes a spare again if the writer is slow to reach it, so it is added repeatedly.
-    wait_for_layout(&site, |layout| {
+    wait_for_segment_layout(&site, |layout| {
         site.run("ctl node add 1 -D i1").expect("added");
         layout.contains(&(1, true)) && layout.contains(&(1, false))
     });
@@ -127,7 +127,7 @@ fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
 }
 
 #[test]
-fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
+fn a_writer_starts_with_its_spares_and_a_zone_down_and_reads_with_three_nodes() {
     let mut site = start_filled_cluster();
     site.start("n7 n8");
     site.stop("i1 n7 n8 n3 n4");
@@ -147,7 +147,7 @@ fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
     site.start("n3 i1");
     assert_eq!(site.run_sql(SUM_QUERY), "1125751");
     let mut client = Client::connect(site.port(1));
-    client.send("INSERT INTO t VALUES (1)");
+    client.send_query("INSERT INTO t VALUES (1)");
     wait("the commit waits", || {
         site.run_sql("SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'INSERT%'")
             == "1"
@@ -157,7 +157,7 @@ fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
     assert_eq!(site.run_sql(SUM_QUERY), "1125751");
     site.start("n4");
     client.read_result().expect("the commit that waited");
-    client.check(SUM_QUERY, "1125752");
+    client.assert_result(SUM_QUERY, "1125752");
 }
 
 #[test]
@@ -171,15 +171,15 @@ fn reads_continue_while_maintenance_waits_for_a_write_quorum() {
     let paused = ["node-4", "node-5", "node-6"].map(|node| cluster.pause(node));
     let waiting = ["VACUUM emptied", "ANALYZE t", "CREATE INDEX ON indexed (i)"].map(|sql| {
         let mut other = cluster.connect_writer();
-        other.send(sql);
+        other.send_query(sql);
         let waits = format!(
             "SELECT wait_event = 'QuorumCommit' OR state = 'idle' FROM pg_stat_activity WHERE query = '{sql}'"
         );
         wait(sql, || client.run(&waits) == "t");
         other
     });
-    cluster.connect_writer().check(SUM_QUERY, EXPECTED_SUM);
-    client.check("SELECT (SELECT count(*) FROM emptied), count(*) FROM indexed", "0|1500");
+    cluster.connect_writer().assert_result(SUM_QUERY, SUM_QUERY_RESULT);
+    client.assert_result("SELECT (SELECT count(*) FROM emptied), count(*) FROM indexed", "0|1500");
     drop(paused);
     for mut other in waiting {
         other.read_result().expect("it ends");
@@ -188,7 +188,7 @@ fn reads_continue_while_maintenance_waits_for_a_write_quorum() {
 
 /// Removes all nodes except 1 and 2. Node 1 has missed the last commit.
 fn lose_two_zones(site: &LoopbackCluster, words: &[&str]) {
-    let dir = site.home.join("data");
+    let dir = site.root_dir.join("data");
     let server = Server::start_with(&dir, site.port(1), words);
     server.psql(FILL_GROUPS_SQL);
     wait("six copies", || (1..=6).all(|node| members::is_caught_up(&members::cluster_status(&dir), node)));
@@ -204,7 +204,7 @@ fn check_salvaged(site: &LoopbackCluster, new: &str, expect: &str) {
     for words in ["the last transaction committed at", "missing", "the copy is consistent"] {
         assert!(said.contains(words), "{said}");
     }
-    let server = Server::start(&site.home.join(new));
+    let server = Server::start(&site.root_dir.join(new));
     server.psql("INSERT INTO t VALUES (0)");
     assert_eq!(server.psql(SUM_QUERY), expect);
     server.stop();
@@ -222,7 +222,7 @@ fn the_full_segment_of_a_single_group_is_salvaged() {
     let site = LoopbackCluster::new();
     lose_two_zones(&site, &PROCESS_MODE_ARGS[1..]);
     site.run_shell("rm -r data/node-2").expect("removed");
-    check_salvaged(&site, "one", EXPECTED_SUM);
+    check_salvaged(&site, "one", SUM_QUERY_RESULT);
     assert_fails_with(site.run("salvage --from data -D one"), "is not empty");
     assert_fails_with(site.run("salvage --from data one -D new"), "different volumes");
     site.run_shell("rm -r data/node-1").expect("removed");

@@ -9,11 +9,12 @@ const ROW_COUNT_QUERY: &str = "SELECT count(*) FROM t";
 
 /// Starts a single-machine server whose configuration files enable archiving, with a table that spans several
 /// protection groups.
-fn start_single_machine(site: &LoopbackCluster) -> Server {
-    let server = Server::start(&site.home.join("old"));
+fn start_single_machine_server(site: &LoopbackCluster) -> Server {
+    let server = Server::start(&site.root_dir.join("old"));
     server.psql("ALTER SYSTEM SET archive_mode = on");
     server.psql("ALTER SYSTEM SET archive_timeout = '1h'");
-    server.psql(&format!("ALTER SYSTEM SET redoubt.archive_location = '{}/archive'", site.home.display()));
+    server
+        .psql(&format!("ALTER SYSTEM SET redoubt.archive_location = '{}/archive'", site.root_dir.display()));
     server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 5000) n");
     let server = Server::start(&server.kill());
     server.psql("SELECT pg_create_restore_point('p')");
@@ -28,19 +29,22 @@ fn wait_for_reader_dir(site: &LoopbackCluster) -> &'static str {
         writer = site.run_sql(sql);
         !writer.is_empty()
     });
-    if site.home.join("i1").join(writer).exists() { "i2" } else { "i1" }
+    if site.root_dir.join("i1").join(writer).exists() { "i2" } else { "i1" }
 }
 
 #[test]
 fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
     let mut site = LoopbackCluster::new_initialised();
-    let old = start_single_machine(&site);
+    let old = start_single_machine_server(&site);
     old.psql("DELETE FROM t WHERE n > 4000");
     assert_eq!(old.stop(), Some(0));
     site.start(NODE_NAMES);
     // The restore is killed once the volume has grown, unless it finishes first.
     let mut killed = std::process::Command::new(redoubt_binary());
-    killed.args(["restore", "--from", "old", "-D", "lost"]).envs(&site.environment).current_dir(&site.home);
+    killed
+        .args(["restore", "--from", "old", "-D", "lost"])
+        .envs(&site.environment)
+        .current_dir(&site.root_dir);
     let mut killed = killed.spawn().expect("the binary starts");
     let all_keys = r#"{"key": "AA==", "range_end": "AA==", "keys_only": true}"#;
     wait("a second group is made", || {
@@ -69,12 +73,12 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
     assert_fails_with(site.run("backtrack -D n1 --snapshot s"), "specify the directory of an instance");
     run("restore --from FAR -D local --snapshot s");
     for (name, rows) in [("clone", "10"), ("local", "4000")] {
-        assert_eq!(Server::start(&site.home.join(name)).psql(ROW_COUNT_QUERY), rows);
+        assert_eq!(Server::start(&site.root_dir.join(name)).psql(ROW_COUNT_QUERY), rows);
     }
     run("backtrack -D FAR --snapshot s");
     wait_for_reader_dir(&site);
     for instance in [1, 2] {
-        crate::Client::connect(site.port(instance) + 2).check(ROW_COUNT_QUERY, "4000");
+        crate::Client::connect(site.port(instance) + 2).assert_result(ROW_COUNT_QUERY, "4000");
     }
     run("ctl backup verify -D FAR");
     run("ctl backup drill -D n1");
@@ -83,19 +87,19 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
 #[test]
 fn one_machine_grows_to_several_by_a_standby_and_shrinks_again() {
     let mut site = LoopbackCluster::new_initialised();
-    let old = start_single_machine(&site);
+    let old = start_single_machine_server(&site);
     site.run("restore --standby --from old -D i1").expect("a standby");
     site.start(&format!("i1 i2 {NODE_NAMES}"));
     assert_eq!(site.run_sql(ROW_COUNT_QUERY), "5000");
     old.psql("DELETE FROM t WHERE n > 4000");
     assert_eq!(old.stop(), Some(0));
     assert!(site.run("ctl promote -D i1").expect("promoted").contains("nothing is lost"));
-    assert!(!fs::exists(site.home.join("i1/origin")).expect("a directory"));
+    assert!(!fs::exists(site.root_dir.join("i1/origin")).expect("a directory"));
     assert_eq!(site.run_sql(ROW_COUNT_QUERY), "4000");
 
     let (far, _) = (wait_for_reader_dir(&site), site.run_sql("SELECT pg_switch_wal()"));
     site.run(&format!("restore --standby --from {far} -D back")).expect("a standby");
-    let back = Server::start(&site.home.join("back"));
+    let back = Server::start(&site.root_dir.join("back"));
     site.stop(if far == "i1" { "i2" } else { "i1" });
     assert_fails_with(site.run("ctl promote -D back"), "not been stopped");
     let id = if far == "i1" { 1 } else { 2 };
@@ -111,7 +115,7 @@ fn one_machine_grows_to_several_by_a_standby_and_shrinks_again() {
 #[test]
 fn a_clone_runs_on_several_machines_and_is_detached_from_any() {
     let mut site = LoopbackCluster::new_initialised();
-    let old = start_single_machine(&site);
+    let old = start_single_machine_server(&site);
     old.psql("DELETE FROM t WHERE n > 4000");
     // This LSN is in the middle of an archived object.
     let lsn = old.psql("SELECT pg_current_wal_lsn()");

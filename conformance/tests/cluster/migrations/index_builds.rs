@@ -1,7 +1,7 @@
 //! Runs `REDOUBT_INDEX_BUILDS` concurrent index builds and reindexes under pgbench. Each is verified immediately,
 //! because the next update of a row would replace a wrong entry.
 
-use super::{FORCE_INDEX_SCAN_SQL, FORCE_SEQ_SCAN_SQL, env_number};
+use super::{FORCE_INDEX_SCAN_SQL, FORCE_SEQ_SCAN_SQL, number_from_env};
 use crate::{Client, wait};
 use redoubt_conformance::{Server, pgbench_path, scratch_dir};
 use std::process::{Child, Command, Stdio};
@@ -45,7 +45,7 @@ fn every_build_under_pgbench_agrees_with_its_table() {
     let mut client = Client::connect(server.port).after_running(CREATE_TABLE_SQL);
     let mut load: Vec<Pgbench> =
         (0..PGBENCH_SCRIPTS.len()).map(|number| start_pgbench(&server, number)).collect();
-    for (number, build) in (0..env_number("REDOUBT_INDEX_BUILDS", 30)).zip(INDEX_BUILDS.iter().cycle()) {
+    for (number, build) in (0..number_from_env("REDOUBT_INDEX_BUILDS", 30)).zip(INDEX_BUILDS.iter().cycle()) {
         if build.starts_with("CREATE") {
             client.run("DROP INDEX CONCURRENTLY IF EXISTS built");
             client.run("VACUUM item");

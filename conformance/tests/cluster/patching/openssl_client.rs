@@ -48,7 +48,7 @@ impl OpensslClient {
     }
 
     /// Starts a query, and returns once half of its TLS record has been sent to the server.
-    pub fn begin_query(&mut self) {
+    pub fn send_half_of_query(&mut self) {
         self.pause_relay.send(()).expect("the relay runs");
         self.send_query();
         self.barrier.wait();

@@ -1,8 +1,8 @@
 //! The archive for the fault test: either S3 on the clients' machine, or a directory that all machines share.
 
 use super::Fault;
-use crate::Disk;
-use crate::network::{CLIENT_MACHINE, address, host_address};
+use crate::TestFileSystem;
+use crate::network::{CLIENT_MACHINE, host_address, machine_address};
 use redoubt_conformance::s3::{self, ProxyMode};
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -18,7 +18,7 @@ pub struct Archive {
 
 enum ArchiveStore {
     S3 { server: s3::S3Server, set_link: Box<dyn Fn(ProxyMode)> },
-    Directory { disk: Disk, filling: Option<File> },
+    Directory { disk: TestFileSystem, filling: Option<File> },
 }
 
 pub fn set_credentials(command: &mut Command) {
@@ -27,11 +27,11 @@ pub fn set_credentials(command: &mut Command) {
 
 impl Archive {
     /// Creates the archive. It is on `disk` if `FAULT_STORE` is `directory` or no S3 server is available.
-    pub fn start(disk: Disk) -> Self {
+    pub fn start(disk: TestFileSystem) -> Self {
         let wants_s3 = !std::env::var("FAULT_STORE").is_ok_and(|kind| kind == "directory");
         if let Some(server) = wants_s3.then(s3::S3Server::start).flatten() {
             let (url, link) = server.proxied_url_on_listener(
-                TcpListener::bind(address(CLIENT_MACHINE, 0)).expect("a port"),
+                TcpListener::bind(machine_address(CLIENT_MACHINE, 0)).expect("a port"),
                 "pairs",
             );
             let store = ArchiveStore::S3 { server, set_link: Box::new(link) };
@@ -55,7 +55,7 @@ impl Archive {
             ArchiveStore::Directory { disk, filling } if accident == Fault::StoreFull => {
                 *filling = Some(disk.fill(0))
             }
-            ArchiveStore::Directory { disk, .. } => rename(disk, "store", "away"),
+            ArchiveStore::Directory { disk, .. } => rename_if_exists(disk, "store", "away"),
         }
     }
 
@@ -104,17 +104,17 @@ impl Archive {
             ArchiveStore::S3 { set_link, .. } => set_link(ProxyMode::Healthy),
             ArchiveStore::Directory { disk, filling } => {
                 *filling = None;
-                rename(disk, "away", "store");
+                rename_if_exists(disk, "away", "store");
             }
         }
     }
 }
 
-fn object_path(disk: &Disk, path: &str) -> PathBuf {
+fn object_path(disk: &TestFileSystem, path: &str) -> PathBuf {
     disk.0.join(if disk.0.join("away").exists() { "away" } else { "store" }).join("archive").join(path)
 }
 
-fn rename(disk: &Disk, from: &str, to: &str) {
+fn rename_if_exists(disk: &TestFileSystem, from: &str, to: &str) {
     if disk.0.join(from).exists() {
         fs::rename(disk.0.join(from), disk.0.join(to)).expect("renamed");
     }

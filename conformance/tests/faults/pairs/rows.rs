@@ -1,7 +1,7 @@
 //! Runs a client on each machine that inserts numbered rows and records the last acknowledged number.
 
 use super::retry_until_ok;
-use crate::network::{MACHINES, address};
+use crate::network::{MACHINES, machine_address};
 use redoubt_conformance::raw_client::{Message, RawClient, encode_startup};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -33,7 +33,7 @@ impl RowWriters {
         while !self.is_stopped.load(SeqCst) {
             let n = last.load(SeqCst) + 1;
             let sql = format!("INSERT INTO noted VALUES ({machine}, {n}, md5('{n}')) ON CONFLICT DO NOTHING");
-            session = session.or_else(|| connect(address(machine, 5432)).ok());
+            session = session.or_else(|| connect(machine_address(machine, 5432)).ok());
             match session.as_mut().map(|session| query(session, &sql)) {
                 Some(Ok(_)) => last.store(n, SeqCst),
                 _ => session = None,

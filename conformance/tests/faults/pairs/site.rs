@@ -4,7 +4,7 @@ mod etcd;
 
 use super::{archive, manual, retry_until_ok, rows};
 use crate::network::{
-    CLIENT_MACHINE, MACHINES, address, command_output, host_address, namespace_name, run_ip_command,
+    CLIENT_MACHINE, MACHINES, command_output, host_address, machine_address, namespace_name, run_ip_command,
 };
 use redoubt_conformance::{SeededRng, ShiftedClock, members, redoubt_binary};
 use serde_json::Value;
@@ -56,7 +56,7 @@ impl ThreeMachineCluster {
         };
         MACHINES.into_iter().for_each(|machine| site.make_disk(machine));
         site.run_shell(&format!("cp '{}' redoubt", redoubt_binary().display()));
-        site.make_cluster();
+        site.start_etcd_and_nodes();
         site.start_instance(1);
         let rules = home.join(instance_dir(1)).join("pg_hba.conf");
         retry_until_ok("a writer", || {
@@ -65,15 +65,15 @@ impl ThreeMachineCluster {
         fs::write(rules, format!("host all all {}/128 trust\n", host_address(CLIENT_MACHINE)))
             .expect("written");
         site.run_shell(&format!("kill -HUP {}", site.processes[&instance_dir(1)].id()));
-        retry_until_ok("clients are let in", || rows::query_once(address(1, 5432), "SELECT 1"));
+        retry_until_ok("clients are let in", || rows::query_once(machine_address(1, 5432), "SELECT 1"));
         site.start_all();
         site
     }
 
     /// Starts etcd and six nodes, without a volume.
-    pub fn make_cluster(&mut self) {
+    pub fn start_etcd_and_nodes(&mut self) {
         self.reset_etcd(false);
-        let init = manual::documented_command("cluster init", &[("--metadata", &etcd::url())]);
+        let init = manual::documented_command("cluster init", &[("--metadata", &etcd::etcd_url())]);
         etcd::wait_until_serving();
         self.join_token = self.run_until_success(1, &format!("{init} --segment-pages 2048"));
         self.last_node_id = 0;
@@ -209,7 +209,7 @@ impl ThreeMachineCluster {
         });
         let readers = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
         retry_until_ok("two readers", || {
-            rows::query_once(address(machine, 5432), readers)
+            rows::query_once(machine_address(machine, 5432), readers)
                 .and_then(|count| (count == "2").then_some(()).ok_or(count))
         });
     }
@@ -220,7 +220,7 @@ impl ThreeMachineCluster {
         let words =
             format!("{start} --listen {} -carchive_mode=off {SETTINGS}", host_address(CLIENT_MACHINE));
         self.spawn(CLIENT_MACHINE, name, &redoubt_binary(), &words);
-        rows::check_acked_rows(address(CLIENT_MACHINE, 5432), acknowledged, name);
+        rows::check_acked_rows(machine_address(CLIENT_MACHINE, 5432), acknowledged, name);
         self.kill(name);
         fs::remove_dir_all(self.home.join(name)).expect("removed");
     }

@@ -1,9 +1,9 @@
 //! The directories and servers for one test case. Only the directory that the operation under test changes is on the
 //! small disk.
 
-use crate::{Disk, wait_until};
+use crate::{TestFileSystem, wait_until};
 use redoubt_conformance::members::is_running;
-use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_ports};
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port_range};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -20,16 +20,16 @@ const CREATE_TABLE_SQL: &str =
 
 /// The state that all cases share.
 pub struct SharedSetup {
-    pub disk: Disk,
-    layout: &'static str,
+    pub disk: TestFileSystem,
+    cluster_layout: &'static str,
     /// The directory of an archived cluster that was stopped cleanly.
     source_dir: PathBuf,
 }
 
 impl SharedSetup {
-    pub fn new(disk: Disk, layout: &'static str) -> Self {
+    pub fn new(disk: TestFileSystem, cluster_layout: &'static str) -> Self {
         let source_dir = scratch_dir("source").join("data");
-        let server = start(&source_dir, &format!("{layout} --init-archive"), None);
+        let server = start(&source_dir, &format!("{cluster_layout} --init-archive"), None);
         for sql in [
             "SELECT pg_switch_wal()",
             CREATE_TABLE_SQL,
@@ -44,7 +44,7 @@ impl SharedSetup {
             .output();
         assert!(backup.expect("the binary starts").status.success());
         assert_eq!(server.stop(), Some(0));
-        Self { disk, layout, source_dir }
+        Self { disk, cluster_layout, source_dir }
     }
 
     pub fn fixture(&self, prepare: fn(&mut Fixture)) -> Fixture {
@@ -58,8 +58,8 @@ impl SharedSetup {
         fs::create_dir(&steps_dir).expect("made");
         let mut stage = Fixture {
             source_dir: self.source_dir.clone(),
-            layout: self.layout,
-            port: unused_ports(5),
+            layout_args: self.cluster_layout,
+            port: unused_port_range(5),
             home,
             target_dir,
             steps_dir,
@@ -85,7 +85,7 @@ pub struct Fixture {
     pub target_dir: PathBuf,
     /// The directory in which the steps are reported.
     steps_dir: PathBuf,
-    layout: &'static str,
+    layout_args: &'static str,
     /// The port for a command that starts a server.
     port: u16,
     /// The server that runs in the target directory, if any.
@@ -95,7 +95,7 @@ pub struct Fixture {
 }
 
 fn start(dir: &Path, arguments: &str, steps: Option<&Path>) -> Server {
-    let (port, arguments) = (unused_ports(5), format!("{arguments} {SETTINGS}"));
+    let (port, arguments) = (unused_port_range(5), format!("{arguments} {SETTINGS}"));
     let mut command = Server::command(dir, port, &Vec::from_iter(arguments.split_whitespace()));
     command.envs(steps.map(|steps| (STEPS_ENV_VAR, steps)));
     Server::start_from_command(command, dir, port)
@@ -127,7 +127,7 @@ impl Fixture {
 
     pub fn start_standby_in_target(&mut self) {
         self.run("restore --standby --from SOURCE -D TARGET LAYOUT").expect("a standby");
-        self.server = Some(start(&self.target_dir, self.layout, Some(&self.steps_dir)));
+        self.server = Some(start(&self.target_dir, self.layout_args, Some(&self.steps_dir)));
     }
 
     /// Waits until the server in the target directory accepts queries, and returns it. Returns `None` if it has exited.
@@ -146,7 +146,7 @@ impl Fixture {
     /// Returns the server that runs in the target directory, starting it if necessary.
     pub fn server(&mut self) -> &Server {
         self.server_if_alive();
-        self.server.get_or_insert_with(|| start(&self.target_dir, self.layout, None))
+        self.server.get_or_insert_with(|| start(&self.target_dir, self.layout_args, None))
     }
 
     /// Runs SQL on the standby, with retries: the standby ends its sessions when it replays a backtrack or an upgrade.
@@ -177,7 +177,7 @@ impl Fixture {
     /// `SERVING` for options.
     fn command(&self, words: &str) -> Command {
         let serving = format!("-p {} -cunix_socket_directories= {SETTINGS}", self.port);
-        let words = words.replace("LAYOUT", self.layout).replace("SERVING", &serving);
+        let words = words.replace("LAYOUT", self.layout_args).replace("SERVING", &serving);
         let mut command = Command::new(redoubt_binary());
         command.args(words.split_whitespace().map(|word| match word {
             "SOURCE" => &*self.source_dir,

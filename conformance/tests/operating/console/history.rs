@@ -1,7 +1,7 @@
 //! Tests the history that the console stores, and who may see it.
 
 use super::*;
-use redoubt_conformance::{PsqlSession, members, unused_ports};
+use redoubt_conformance::{PsqlSession, members, unused_port_range};
 use std::path::Path;
 
 const WEEK_S: u32 = 7 * 86_400;
@@ -9,7 +9,7 @@ const WEEK_S: u32 = 7 * 86_400;
 impl Console {
     /// Starts a cluster in `dir`, and returns the console of one of its instances.
     fn start_in(dir: &Path, arguments: &[&str], instance: u16) -> Console {
-        let port = unused_ports(20);
+        let port = unused_port_range(20);
         let address = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
         let server = Server::start_with(
             dir,

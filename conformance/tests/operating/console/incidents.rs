@@ -2,7 +2,7 @@
 //! that follows the writer.
 
 use super::*;
-use redoubt_conformance::{PsqlSession, members, unused_ports};
+use redoubt_conformance::{PsqlSession, members, unused_port_range};
 use std::path::Path;
 
 const UNCLEAN_STOP_MESSAGE: &str = "the previous writer ended without a clean stop";
@@ -10,7 +10,7 @@ const UNCLEAN_STOP_MESSAGE: &str = "the previous writer ended without a clean st
 impl Console {
     /// Starts a cluster, and returns its console at the address that always leads to the current writer.
     fn start_at_writer(dir: &Path, arguments: &[&str]) -> Console {
-        let port = unused_ports(21);
+        let port = unused_port_range(21);
         let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
         let writers = format!("-credoubt.writer_console_port={}", port + 20);
         let arguments = [arguments, &[&own, &writers, "-credoubt.writer_lease_ms=60s"]].concat();
@@ -124,7 +124,7 @@ fn a_server_without_a_router_or_metrics_lists_a_dead_node() {
 
 #[test]
 fn the_writers_port_is_checked() {
-    let (dir, port) = (scratch_dir("events").join("data"), unused_ports(20));
+    let (dir, port) = (scratch_dir("events").join("data"), unused_port_range(20));
     let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
     let writers = format!("-credoubt.writer_console_port={}", port + 18);
     let refusal = |arguments: &[&str]| Server::start_expecting_failure(&dir, port, arguments).stderr;

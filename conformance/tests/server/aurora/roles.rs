@@ -1,6 +1,6 @@
 //! Tests the roles `rds_superuser`, `rds_replication`, `rds_password` and `rds_iam`.
 
-use super::{MAJOR_VERSIONS, check, start};
+use super::{MAJOR_VERSIONS, check_statements, start};
 use redoubt_conformance::{Server, redoubt_binary, unused_port};
 use std::process::Command;
 
@@ -90,11 +90,11 @@ fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
              CREATE ROLE packager; GRANT SET ON PARAMETER redoubt.extension_path TO packager;
              CREATE ROLE tuner; GRANT ALTER SYSTEM ON PARAMETER ssl_key_file TO tuner",
         );
-        check(&server, "admin", ADMINISTRATION_CASES);
+        check_statements(&server, "admin", ADMINISTRATION_CASES);
         let fired = "CREATE TABLE a (); SET ROLE admin; CREATE TABLE b (); TABLE fired";
-        check(&server, "postgres", &[(fired, "admin/admin")]);
+        check_statements(&server, "postgres", &[(fired, "admin/admin")]);
         for user in ["admin", "deputy"] {
-            check(
+            check_statements(
                 &server,
                 user,
                 &Vec::from_iter(FORBIDDEN_STATEMENTS.iter().map(|sql| (*sql, INSUFFICIENT_PRIVILEGE))),
@@ -106,7 +106,11 @@ fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
             "CREATE SUBSCRIPTION t CONNECTION 'host=127.0.0.1 port={} password=p sslkey=k' PUBLICATION p",
             server.port
         );
-        check(&server, "admin", &[(without_password, "2F003"), (&with_key, INSUFFICIENT_PRIVILEGE)]);
+        check_statements(
+            &server,
+            "admin",
+            &[(without_password, "2F003"), (&with_key, INSUFFICIENT_PRIVILEGE)],
+        );
         let password = "ALTER ROLE CURRENT_USER PASSWORD 'new'";
         let refused = [
             CREATE_SLOT_QUERY,
@@ -115,15 +119,19 @@ fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
             "GRANT rds_password TO deputy",
             "ALTER ROLE admin NOLOGIN",
         ];
-        check(&server, "deputy", &refused.map(|sql| (sql, INSUFFICIENT_PRIVILEGE)));
-        check(&server, "second", &[(CREATE_SLOT_QUERY, "s"), (password, "")]);
+        check_statements(&server, "deputy", &refused.map(|sql| (sql, INSUFFICIENT_PRIVILEGE)));
+        check_statements(&server, "second", &[(CREATE_SLOT_QUERY, "s"), (password, "")]);
         let endings = [
             "DROP ROLE rds_superuser",
             "ALTER ROLE rds_superuser RENAME TO other",
             "ALTER ROLE rds_superuser RESET ALL",
         ];
-        check(&server, "postgres", &endings.map(|sql| (sql, "2BP01")));
-        check(&server, "postgres", &[("DROP EVENT TRIGGER note; ALTER ROLE rds_superuser RESET ALL", "")]);
+        check_statements(&server, "postgres", &endings.map(|sql| (sql, "2BP01")));
+        check_statements(
+            &server,
+            "postgres",
+            &[("DROP EVENT TRIGGER note; ALTER ROLE rds_superuser RESET ALL", "")],
+        );
     }
 }
 
@@ -131,7 +139,7 @@ fn an_administrator_manages_the_cluster_without_file_or_superuser_access() {
 fn user_created_roles_with_rds_names_gain_no_privileges_even_after_a_dump() {
     let [server, copy] = MAJOR_VERSIONS.map(|version| start(version, &["-cwal_level=logical"]));
     server.psql("CREATE USER app; CREATE USER maker CREATEROLE");
-    check(
+    check_statements(
         &server,
         "maker",
         &[
@@ -153,7 +161,7 @@ fn user_created_roles_with_rds_names_gain_no_privileges_even_after_a_dump() {
         .expect("a dump");
     command_output(copy.psql_command().arg("-f").arg(dump)).expect("restored");
     for server in [server, copy] {
-        check(
+        check_statements(
             &server,
             "app",
             &[
@@ -163,7 +171,7 @@ fn user_created_roles_with_rds_names_gain_no_privileges_even_after_a_dump() {
             ],
         );
         server.psql("ALTER ROLE rds_superuser SET redoubt_rds_role = on");
-        check(&server, "app", &[("CREATE ROLE other", "")]);
+        check_statements(&server, "app", &[("CREATE ROLE other", "")]);
     }
 }
 
@@ -180,7 +188,7 @@ fn an_administrator_cannot_inject_code_into_an_extension_script() {
         ("BEGIN; CREATE EXTENSION sslinfo SCHEMA own; PREPARE TRANSACTION 'installing'", ""),
         ("SET lock_timeout = 30; ALTER SCHEMA own RENAME TO other", "55P03"),
     ];
-    check(&server, "admin", &cases);
+    check_statements(&server, "admin", &cases);
 }
 
 /// Creates domains and an aggregate named after built-in functions, and then installs the extensions. A call with a
@@ -205,7 +213,7 @@ const SHADOWING_OBJECTS: &[(&str, &str)] = &[
 fn extension_scripts_do_not_call_objects_that_shadow_built_in_functions() {
     let server = start(18, &[]);
     server.psql("CREATE USER admin IN ROLE rds_superuser; ALTER DATABASE postgres OWNER TO admin");
-    check(&server, "admin", SHADOWING_OBJECTS);
+    check_statements(&server, "admin", SHADOWING_OBJECTS);
 }
 
 #[test]
@@ -223,13 +231,13 @@ fn renaming_its_schema_does_not_replace_a_wrappers_validator() {
          CREATE FUNCTION own.file_fdw_validator(text[], oid) RETURNS int RETURN 0",
     );
     std::thread::scope(|threads| {
-        threads.spawn(|| check(&server, "admin", &[(SWAP_SCHEMAS_SQL, "")]));
+        threads.spawn(|| check_statements(&server, "admin", &[(SWAP_SCHEMAS_SQL, "")]));
         let cases = [
             (REPEATED_ATTEMPTS_SQL, ""),
             ("CREATE TABLE other.done ()", ""),
             ("SELECT to_regclass('other.file')", ""),
         ];
-        check(&server, "admin", &cases);
+        check_statements(&server, "admin", &cases);
     });
 }
 
@@ -237,7 +245,7 @@ fn renaming_its_schema_does_not_replace_a_wrappers_validator() {
 fn members_of_rds_iam_log_in_by_tokens_only() {
     let server = start(18, &[]);
     server.psql("CREATE USER admin PASSWORD 'secret' IN ROLE rds_superuser; CREATE USER boss SUPERUSER PASSWORD 'secret'");
-    check(
+    check_statements(
         &server,
         "admin",
         &[

@@ -30,7 +30,7 @@ pub enum StopMethod {
 impl StopMethod {
     pub const ALL: [StopMethod; 3] = [StopMethod::Cancel, StopMethod::Timeout, StopMethod::Terminate];
 
-    fn error(self) -> &'static str {
+    fn expected_error(self) -> &'static str {
         match self {
             StopMethod::Cancel => "57014 canceling statement due to user request",
             StopMethod::Timeout => "57014 canceling statement due to statement timeout",
@@ -125,7 +125,7 @@ impl CancelServer {
             return Err("does not stop".into());
         };
         match first_error(&answer) {
-            Some(error) if error != stop.error() => Err(format!("fails with {error}")),
+            Some(error) if error != stop.expected_error() => Err(format!("fails with {error}")),
             None => Err("ends without an error".into()),
             Some(_) if stop == StopMethod::Terminate => Ok(time),
             Some(_) => {

@@ -139,7 +139,7 @@ fn commands_return_when_the_router_hangs() {
 
 /// Fails over to each of `writers` in turn, and runs maintenance commands after each failover. Then calls `stop`. To
 /// check that the shutdown was clean, it promotes a standby, which must succeed.
-fn stop_after_failovers(writers: &[u16], stop: impl FnOnce(&Shell, Server)) {
+fn check_stop_after_failovers(writers: &[u16], stop: impl FnOnce(&Shell, Server)) {
     let shell = Shell::new();
     let server = shell.start("data", OPTIONS_WITH_ROUTER);
     shell.check("redoubt backup && redoubt restore --from data -D far --standby --copies 1", 0, "");
@@ -160,7 +160,9 @@ fn stop_after_failovers(writers: &[u16], stop: impl FnOnce(&Shell, Server)) {
 
 #[test]
 fn commands_work_with_each_instance_as_the_writer() {
-    stop_after_failovers(&[2, 1, 3], |shell, _server| drop(shell.check("redoubt stop", 0, "server stopped")));
+    check_stop_after_failovers(&[2, 1, 3], |shell, _server| {
+        drop(shell.check("redoubt stop", 0, "server stopped"))
+    });
 }
 
 /// Checks that maintenance commands work whichever instance is the writer. Covers the commands that read the archive or
@@ -209,5 +211,5 @@ fn maintenance_works_with_each_instance_as_the_writer() {
 
 #[test]
 fn a_signal_to_the_server_stops_an_added_writer_cleanly() {
-    stop_after_failovers(&[3], |_, server| assert_eq!(server.stop(), Some(0)));
+    check_stop_after_failovers(&[3], |_, server| assert_eq!(server.stop(), Some(0)));
 }

@@ -11,14 +11,14 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-pub struct Reference {
+pub struct ReferenceServer {
     server: TestServer,
     /// The numbers that identify the tables of test arguments that this server has already loaded.
     loaded_tables: BTreeSet<String>,
 }
 
-impl Reference {
-    pub fn start() -> Reference {
+impl ReferenceServer {
+    pub fn start() -> ReferenceServer {
         let home = scratch_dir("sweep-reference");
         let suite = copy_with_postgis(&home).expect("PostGIS is fetched");
         let mut server = TestServer::postgres(&suite, &[], home.join("server"), unused_port());
@@ -27,7 +27,7 @@ impl Reference {
         let objects =
             fs::read_to_string(project_path("conformance/sweep/objects.sql")).expect("the script is there");
         server.run_sql("postgres", &objects).expect("PostgreSQL makes the objects");
-        Reference { server, loaded_tables: BTreeSet::new() }
+        ReferenceServer { server, loaded_tables: BTreeSet::new() }
     }
 
     /// Returns the CPU time that a statement takes in PostgreSQL, if it succeeds within the first of `CANCEL_DELAYS`.

@@ -9,14 +9,14 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// The memory that is left for statements under the server's memory limit.
-const AVAILABLE_KB: u64 = 32 << 10;
+const STATEMENT_MEMORY_KB: u64 = 32 << 10;
 /// How far a function call may exceed the memory limit. When the largest argument size is tested, this much is allowed
 /// for each large argument.
 const ALLOWED_OVERSHOOT_KB: u64 = 32 << 10;
 /// How far the server's memory use may exceed its memory limit before its allocations fail.
-const HARD_CAP_KB: u64 = 2 << 20;
+const HARD_OVERSHOOT_LIMIT_KB: u64 = 2 << 20;
 /// A statement that is waiting is cancelled once its wall-clock time reaches this multiple of its allowed CPU time.
-const WAIT_FACTOR: u32 = 20;
+const WALL_TO_CPU_TIME_FACTOR: u32 = 20;
 /// The CPU time that a statement may still use after it has been asked to cancel.
 const STOP_CPU_LIMIT: Duration = Duration::from_secs(1);
 pub const SETTINGS: [&str; 4] =
@@ -44,7 +44,7 @@ impl SweepServer {
     pub fn start_with_headroom(dir: PathBuf) -> SweepServer {
         let mut unlimited = SweepServer::start(dir, 0);
         unlimited.client.query("SELECT sweep.read_arguments()");
-        let limit_kb = unlimited.status_kb("RssAnon") + AVAILABLE_KB;
+        let limit_kb = unlimited.status_kb("RssAnon") + STATEMENT_MEMORY_KB;
         SweepServer::start(unlimited.server.kill(), limit_kb)
     }
 
@@ -59,7 +59,7 @@ impl SweepServer {
         let client = log_in(&socket);
         let subject =
             SweepServer { canceller: RawClient::open_session(server.port), server, limit_kb, socket, client };
-        let cap = format!("--data={}", (subject.status_kb("VmData") + HARD_CAP_KB) << 10);
+        let cap = format!("--data={}", (subject.status_kb("VmData") + HARD_OVERSHOOT_LIMIT_KB) << 10);
         let capped =
             Command::new("prlimit").args(["--pid", &subject.server.pid().to_string(), &cap]).status();
         assert!(capped.expect("prlimit is installed").success());
@@ -103,7 +103,9 @@ impl SweepServer {
         while !has_response(&self.socket) {
             let time = processor_time(self.server.pid()).saturating_sub(time_before);
             match cancelled_at {
-                None if time >= cancel_after || started.elapsed() >= WAIT_FACTOR * cancel_after => {
+                None if time >= cancel_after
+                    || started.elapsed() >= WALL_TO_CPU_TIME_FACTOR * cancel_after =>
+                {
                     let cancel =
                         "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE usename = 'sweeper'\0";
                     self.canceller.send(b'Q', cancel.as_bytes());
@@ -111,7 +113,9 @@ impl SweepServer {
                     cancelled_at = Some(processor_time(self.server.pid()).saturating_sub(time_before));
                 }
                 Some(at) if time > at + STOP_CPU_LIMIT => return Err("ignores a cancel".into()),
-                Some(_) if started.elapsed() > 3 * WAIT_FACTOR * (cancel_after + STOP_CPU_LIMIT) => {
+                Some(_)
+                    if started.elapsed() > 3 * WALL_TO_CPU_TIME_FACTOR * (cancel_after + STOP_CPU_LIMIT) =>
+                {
                     return Err("waits despite a cancel".into());
                 }
                 _ => {}
@@ -135,7 +139,7 @@ impl SweepServer {
         if peak_kb > resident_kb.max(self.limit_kb) + largest_arguments * ALLOWED_OVERSHOOT_KB {
             return Err(format!("takes {} MB beyond the limit", (peak_kb - self.limit_kb) >> 10));
         }
-        self.wait_for_release(held)?;
+        self.wait_for_resource_release(held)?;
         let failed_with = |code| first_error(&answer).is_some_and(|error| error.starts_with(code));
         let memory_growth_kb = peak_kb.saturating_sub(resident_kb);
         Ok(RunStats {
@@ -160,7 +164,7 @@ impl SweepServer {
         [descriptors.count(), names.filter(|name| !is_lasting(name)).count()]
     }
 
-    fn wait_for_release(&self, before: [usize; 2]) -> Result<(), String> {
+    fn wait_for_resource_release(&self, before: [usize; 2]) -> Result<(), String> {
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
             match self.held_resources() {

@@ -106,11 +106,11 @@ fn format_outcome(lines: &[String]) -> String {
 /// The expected outcome of a step.
 pub(crate) enum ExpectedOutcome {
     /// The step finishes with this output.
-    Ends(&'static str),
+    FinishesWith(&'static str),
     /// The step blocks.
     Blocks,
 }
-use ExpectedOutcome::{Blocks, Ends};
+use ExpectedOutcome::{Blocks, FinishesWith};
 
 /// One step: the session, the statement, the expected outcome, and optionally a blocked session that the step releases,
 /// with that session's output.
@@ -124,7 +124,7 @@ pub(crate) fn run_scenario(name: &str, server: &Server, setup: &str, steps: &[St
         let place = format!("{name}, step {number} ({sql})");
         sessions[*who].send(sql);
         match expect {
-            Ends(expected) => assert_eq!(sessions[*who].wait(), *expected, "{place}"),
+            FinishesWith(expected) => assert_eq!(sessions[*who].wait(), *expected, "{place}"),
             Blocks => wait_until_blocked(server, &mut sessions[*who], &place),
         }
         if let Some((other, expected)) = released {

@@ -38,7 +38,7 @@ impl BTree {
         let mut count = 0;
         for (key, entry) in entries {
             let Ok(node) = Node::new(mtr.page(page)) else { break };
-            if mtr.ops_bytes() + entry.mtr_bytes() > 2 * PAGE_BYTES
+            if mtr.operation_bytes() + entry.mtr_bytes() > 2 * PAGE_BYTES
                 || entry.full_key() < &floor[..]
                 || node.is_left_of_key(entry.full_key())
                 || unique && may_contain_key(node, key)

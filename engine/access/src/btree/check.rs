@@ -34,7 +34,7 @@ impl BTree {
     ///
     /// # Errors
     /// Same as [`BTree::verify`].
-    pub fn check(&self) -> PgResult<Vec<(Vec<u8>, Tid)>> {
+    pub fn check_and_list_entries(&self) -> PgResult<Vec<(Vec<u8>, Tid)>> {
         let mut entries = Vec::new();
         self.verify(TreeCheckOptions { check_parents: true, check_root_descent: false }, &mut |key, tid| {
             entries.push((key.to_vec(), tid))
@@ -52,11 +52,14 @@ impl BTree {
         for level in (0..=top).rev() {
             let (mut block, mut left) = (first, None::<NodeCopy>);
             for steps in 0.. {
-                let copied = self.copy_node(block, steps)?;
+                let copied = self.copy_and_validate_node(block, steps)?;
                 let node = Node::new(&copied.page)?;
                 check_node(&copied.page, node, level)?;
                 if let Some(left) = &left {
-                    self.ignore_error_if_changed(&[left], self.check_sibling(&left.page, &copied.page))?;
+                    self.ignore_error_if_nodes_changed(
+                        &[left],
+                        self.check_sibling(&left.page, &copied.page),
+                    )?;
                 }
                 if level == 0 {
                     self.prefetch_following_leaves(node, &mut ahead);
@@ -84,7 +87,7 @@ impl BTree {
     pub fn page_stats(&self) -> PgResult<RelationPageStats> {
         let mut census = RelationPageStats {
             blocks: self.nblocks(),
-            root: self.reload_root()?,
+            root_block_and_level: self.reload_root()?,
             ..RelationPageStats::default()
         };
         visit_blocks(&self.space, &self.main_fork, 1..census.blocks, Access::Once, |block, page| {
@@ -105,7 +108,7 @@ impl BTree {
     }
 
     /// Copies and validates a node. `steps` is the number of right links followed so far, used to detect cycles.
-    fn copy_node(&self, block: BlockNo, steps: BlockNo) -> PgResult<NodeCopy> {
+    fn copy_and_validate_node(&self, block: BlockNo, steps: BlockNo) -> PgResult<NodeCopy> {
         interrupts::check()?;
         let mut page = Page::never_written(PageId::new(0));
         page.copy_from(&self.pin(block)?.read());
@@ -126,7 +129,7 @@ impl BTree {
         }
     }
 
-    fn ignore_error_if_changed(&self, copies: &[&NodeCopy], result: PgResult<()>) -> PgResult<()> {
+    fn ignore_error_if_nodes_changed(&self, copies: &[&NodeCopy], result: PgResult<()>) -> PgResult<()> {
         for witness in copies.iter().filter(|_| result.is_err()) {
             if self.pin(witness.block)?.read().lsn() != witness.page.lsn() {
                 return Ok(());
@@ -161,7 +164,7 @@ impl BTree {
                 return Err(corruption_error(&leaf.page, "a posting list is malformed"));
             }
             if check.check_root_descent && self.find_node(node.leaf_key(slot), 0)?.block != leaf.block {
-                self.ignore_error_if_changed(
+                self.ignore_error_if_nodes_changed(
                     &[leaf],
                     Err(corruption_error(&leaf.page, "a search from the root misses an entry")),
                 )?;
@@ -175,8 +178,9 @@ impl BTree {
     /// next child. Nodes that were split off a child but are not in the parent yet count as part of that child.
     fn check_children(&self, parent: &NodeCopy, ahead: &mut ReadAhead) -> PgResult<()> {
         let node = Node::new(&parent.page)?;
-        let sibling =
-            (node.right_link() != NO_SIBLING).then(|| self.copy_node(node.right_link(), 0)).transpose()?;
+        let sibling = (node.right_link() != NO_SIBLING)
+            .then(|| self.copy_and_validate_node(node.right_link(), 0))
+            .transpose()?;
         let witnesses = [parent, sibling.as_ref().unwrap_or(parent)];
         for slot in FIRST_SLOT..node.end_slot() {
             if let window @ 1.. = ahead.next_prefetch_count(self.pool()) {
@@ -189,14 +193,14 @@ impl BTree {
                 Some(sibling) => (node.high_key(), Node::new(&sibling.page)?.child(FIRST_SLOT)),
                 None => (None, NO_SIBLING),
             };
-            let (mut child, mut steps) = (self.copy_node(node.child(slot), 0)?, 0);
+            let (mut child, mut steps) = (self.copy_and_validate_node(node.child(slot), 0)?, 0);
             while Node::new(&child.page)?.has_incomplete_split() {
                 steps += 1;
-                child = self.copy_node(Node::new(&child.page)?.right_link(), steps)?;
+                child = self.copy_and_validate_node(Node::new(&child.page)?.right_link(), steps)?;
             }
             let last = Node::new(&child.page)?;
             if last.is_deleted() || (last.high_key(), last.right_link()) != expected {
-                self.ignore_error_if_changed(
+                self.ignore_error_if_nodes_changed(
                     &witnesses,
                     Err(corruption_error(&child.page, "its parent level lists different children")),
                 )?;

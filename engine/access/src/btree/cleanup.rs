@@ -113,15 +113,15 @@ impl BTree {
         mut sample: Vec<Tid>,
     ) -> PgResult<bool> {
         let horizon = self.txns.horizon();
-        heap.retain_dead(&mut sample, &horizon);
+        heap.retain_dead_roots(&mut sample, &horizon);
         if sample.is_empty() {
             return Ok(false);
         }
         let cycle = self.vacuum_cycle();
         let mut rows: Vec<Tid> =
             items_of_class(Node::new(&leaf.pin.read())?, class).flat_map(LeafItem::tids).collect();
-        heap.retain_dead(&mut rows, &horizon);
-        self.delete_rows(leaf, &rows, cycle, |item| class.is_posting_list() || !item.is_list())?;
+        heap.retain_dead_roots(&mut rows, &horizon);
+        self.delete_dead_tids(leaf, &rows, cycle, |item| class.is_posting_list() || !item.is_list())?;
         Ok(true)
     }
 
@@ -138,7 +138,7 @@ impl BTree {
             return Ok(false);
         }
         let enough = rows.len().min(MIN_DEAD_CANDIDATES / 2);
-        heap.retain_dead(&mut rows, &self.txns.horizon());
+        heap.retain_dead_roots(&mut rows, &self.txns.horizon());
         // Read-only queries also get here, and must not block when the log is full.
         if rows.len() < enough
             || self.pool().is_throttled()
@@ -146,18 +146,18 @@ impl BTree {
         {
             return Ok(false);
         }
-        let _deferred = redoubt_buffer::DeferredThrottle::begin();
+        let _deferred = redoubt_buffer::DeferThrottleGuard::begin();
         let leaf = self.find_node(key, 0)?;
-        self.delete_rows(&leaf, &rows, cycle, |_| true)?;
+        self.delete_dead_tids(&leaf, &rows, cycle, |_| true)?;
         let is_empty = Node::new(&leaf.pin.read())?.len() == 0;
-        if is_empty && let Some(alone) = self.leaf_deletion.try_lock() {
+        if is_empty && let Some(alone) = self.leaf_deletion_lock.try_lock() {
             self.delete_leaf(&leaf, &alone)?;
         }
         Ok(true)
     }
 
     /// Removes the TIDs in `dead`, which must be sorted, from the leaf items that pass `item_filter`.
-    fn delete_rows(
+    fn delete_dead_tids(
         &self,
         leaf: &FoundNode,
         dead: &[Tid],

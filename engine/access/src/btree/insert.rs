@@ -90,7 +90,7 @@ pub(super) enum LeafInsertResult {
     /// The node has an incomplete split, which must be finished first.
     IncompleteSplit,
     /// The leaf is full. The value is the number of free bytes that the insertion needs.
-    Full(usize),
+    NeedsFreeBytes(usize),
 }
 
 impl BTree {
@@ -159,7 +159,7 @@ impl BTree {
                     drop(mtr);
                     self.finish_split(found.block)?;
                 }
-                LeafInsertResult::Full(bytes) => {
+                LeafInsertResult::NeedsFreeBytes(bytes) => {
                     drop(mtr);
                     self.free_space_or_split(&found, heap, entry.full_key(), bytes)?;
                 }
@@ -220,7 +220,7 @@ impl BTree {
             return insert_into_list(mtr, page, slot, entry);
         }
         if !mtr.page(page).fits(entry.item.len()) {
-            return Ok(LeafInsertResult::Full(entry.item.len()));
+            return Ok(LeafInsertResult::NeedsFreeBytes(entry.item.len()));
         }
         mtr.change(page, &Op::InsertItem { slot, bytes: &entry.item, shifts_slots: true });
         Ok(LeafInsertResult::Done)
@@ -253,7 +253,7 @@ fn insert_into_list(
     // The old item already has a slot, and `fits` accounts for one more.
     let growth = bytes.saturating_sub(old.len() + 2 * SLOT_BYTES);
     if !mtr.page(page).fits(growth) {
-        return Ok(LeafInsertResult::Full(growth));
+        return Ok(LeafInsertResult::NeedsFreeBytes(growth));
     }
     mtr.change(page, &Op::DeleteItem { slot, shifts_slots: true });
     for (slot, bytes) in (slot..).zip(items.iter().flatten()) {

@@ -153,10 +153,10 @@ impl PostingListBuilder {
     fn push(&mut self, tid: Tid) {
         if u16::from_le_bytes([self.bytes[0], self.bytes[1]]) & POSTING_LIST_FLAG == 0 {
             let mut deltas = Vec::new();
-            put_delta(&mut deltas, self.last_tid, tid);
+            put_tid_delta(&mut deltas, self.last_tid, tid);
             self.bytes = LeafItem { tid_deltas: &deltas, ..self.item() }.to_bytes();
         } else {
-            put_delta(&mut self.bytes, self.last_tid, tid);
+            put_tid_delta(&mut self.bytes, self.last_tid, tid);
         }
         self.last_tid = tid;
     }
@@ -178,7 +178,7 @@ pub(super) fn single_tid(item: &[u8]) -> Option<Tid> {
     rest.get(..length).filter(|_| (TID_BYTES..=MAX_ENTRY_BYTES).contains(&length)).map(tid_from_full_key)
 }
 
-fn put_delta(out: &mut Vec<u8>, last: Tid, next: Tid) {
+fn put_tid_delta(out: &mut Vec<u8>, last: Tid, next: Tid) {
     assert!(last < next, "the places of a list ascend");
     if next.block == last.block {
         put_varint(out, u64::from(next.slot - last.slot) << 1);

@@ -13,7 +13,7 @@
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{BlockNo, LatchHandle, Mtr, kinds};
 use redoubt_error::PgResult;
-use redoubt_functions::key::leading_word;
+use redoubt_functions::key::leading_u64;
 use redoubt_page::{Op, Page, PatchTarget};
 use redoubt_txn::Xid;
 
@@ -266,7 +266,7 @@ pub(super) fn is_below(left: &[u8], right: &[u8]) -> bool {
     AbbreviatedKey::new(left).is_below(AbbreviatedKey::new(right))
 }
 
-/// A key together with its first eight bytes as an integer ([`leading_word`]), which is enough to decide most
+/// A key together with its first eight bytes as an integer ([`leading_u64`]), which is enough to decide most
 /// comparisons.
 #[derive(Clone, Copy)]
 struct AbbreviatedKey<'a>(u64, &'a [u8]);
@@ -274,7 +274,7 @@ struct AbbreviatedKey<'a>(u64, &'a [u8]);
 impl<'a> AbbreviatedKey<'a> {
     #[inline(always)]
     fn new(key: &'a [u8]) -> Self {
-        Self(leading_word(key), key)
+        Self(leading_u64(key), key)
     }
 
     #[inline(always)]

@@ -86,8 +86,8 @@ impl PrefetchSearch {
             self.current_page_id().filter(|_| self.level > 0 || self.heap.is_some())?,
         )?;
         let page = pin.read();
-        let node = live_node(&page, self.level)?;
-        let (start, end) = (self.range.start(), self.range.end());
+        let node = usable_node(&page, self.level)?;
+        let (start, end) = (self.range.lower_bound(), self.range.upper_bound());
         if self.level > 0 {
             let is_forward = self.direction == Direction::Forward;
             self.block =
@@ -107,7 +107,7 @@ impl PrefetchSearch {
     }
 }
 
-fn live_node(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
+fn usable_node(page: &redoubt_page::Page, level: u16) -> Option<Node<'_>> {
     Node::new(page)
         .ok()
         .filter(|node| node.level() == level && !node.is_deleted() && !node.is_free() && node.len() > 0)
@@ -119,12 +119,12 @@ impl BTree {
     pub(super) fn upcoming_leaves(&self, key: &[u8], range: &KeyRange, direction: Direction) -> Vec<BlockNo> {
         let Ok(parent) = self.find_node(key, 1) else { return Vec::new() };
         let page = parent.pin.read();
-        let Some(node) = live_node(&page, 1) else { return Vec::new() };
+        let Some(node) = usable_node(&page, 1) else { return Vec::new() };
         let (at, child) = (node.child_slot(key), |slot| node.child(slot));
         match direction {
-            Direction::Forward => (at..=node.child_slot_before_key(range.end())).map(child).collect(),
+            Direction::Forward => (at..=node.child_slot_before_key(range.upper_bound())).map(child).collect(),
             Direction::Backward => {
-                (node.child_slot(range.start()).max(FIRST_SLOT)..=at).rev().map(child).collect()
+                (node.child_slot(range.lower_bound()).max(FIRST_SLOT)..=at).rev().map(child).collect()
             }
         }
     }

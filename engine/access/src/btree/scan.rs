@@ -78,7 +78,7 @@ impl KeyRange {
             (None, _) => matches!(low, Bound::Excluded(_)),
         };
         self.original_range = None;
-        if self.start().len() > KEY_HEAD_BYTES || self.end().len() > KEY_HEAD_BYTES {
+        if self.lower_bound().len() > KEY_HEAD_BYTES || self.upper_bound().len() > KEY_HEAD_BYTES {
             *self = std::mem::take(self).widen_long_bounds();
         }
     }
@@ -105,7 +105,7 @@ impl KeyRange {
     }
 
     /// Returns the inclusive lower bound, or an empty slice if the range has none.
-    pub(super) fn start(&self) -> &[u8] {
+    pub(super) fn lower_bound(&self) -> &[u8] {
         self.low.as_deref().unwrap_or_default()
     }
 
@@ -158,7 +158,7 @@ pub struct BTreeScan {
     /// The entries copied from one leaf, in the order in which they are returned.
     batch: Batch,
     /// The index in `batch` of the next entry to return.
-    position: usize,
+    next_in_batch: usize,
     state: ScanState,
     /// Overrides [`BATCH_ENTRY_LIMIT`] for the next batch only.
     next_batch_entries: usize,
@@ -166,7 +166,7 @@ pub struct BTreeScan {
     /// dead.
     dead_check_backoff: usize,
     /// The number of consecutive checks for dead rows that found too few to delete their index entries.
-    failed_dead_checks: u32,
+    unproductive_dead_checks: u32,
     /// The head (the prefix stored in the tree) of the last group of long keys that the scan has read. Only keys read
     /// since the scan started moving forward count.
     last_long_key_head: Vec<u8>,
@@ -215,11 +215,11 @@ impl BTreeScan {
             tree,
             range,
             batch: Batch::default(),
-            position: 0,
+            next_in_batch: 0,
             state: ScanState::NotStarted,
             next_batch_entries: BATCH_ENTRY_LIMIT,
             dead_check_backoff: 0,
-            failed_dead_checks: 0,
+            unproductive_dead_checks: 0,
             last_long_key_head: Vec::new(),
             cycle_detector: CycleDetector::default(),
             read_ahead: ReadAhead::default(),
@@ -262,7 +262,7 @@ impl BTreeScan {
     /// exceed `max_retained_bytes`. The caller must rescan afterwards.
     #[inline]
     pub fn reset(&mut self, max_retained_bytes: usize) {
-        (self.dead_check_backoff, self.failed_dead_checks) = (0, 0);
+        (self.dead_check_backoff, self.unproductive_dead_checks) = (0, 0);
         if self.batch.allocated_bytes() + self.range.allocated_bytes() > max_retained_bytes {
             *self = Self::new(self.tree.clone(), KeyRange::all());
         }
@@ -284,11 +284,11 @@ impl BTreeScan {
     #[inline]
     pub fn advance(&mut self, direction: Direction) -> PgResult<bool> {
         let goes_on = matches!(&self.state, ScanState::InBatch(next) if next.direction() == direction);
-        let in_batch = goes_on && self.position < self.batch.tids.len();
+        let in_batch = goes_on && self.next_in_batch < self.batch.tids.len();
         if !in_batch && !self.load_batch(direction)? {
             return Ok(false);
         }
-        self.position += 1;
+        self.next_in_batch += 1;
         Ok(true)
     }
 
@@ -315,19 +315,19 @@ impl BTreeScan {
     /// If `advance` has not been called, or found no entry.
     #[inline]
     pub fn entry(&self) -> IndexEntry<'_> {
-        self.batch.entry(self.position - 1)
+        self.batch.entry(self.next_in_batch - 1)
     }
 
     /// Returns the TIDs of the current entry and of the remaining entries in the batch.
     #[inline]
     pub fn tids(&self) -> &[Tid] {
-        &self.batch.tids[self.position - 1..]
+        &self.batch.tids[self.next_in_batch - 1..]
     }
 
     /// Advances by `entries` entries within the current batch.
     #[inline]
     pub fn advance_in_batch(&mut self, entries: usize) {
-        self.position += entries;
+        self.next_in_batch += entries;
     }
 
     /// Returns the heap blocks that the remaining entries of the current leaf point to, stopping at the first entry
@@ -336,7 +336,7 @@ impl BTreeScan {
         let passes = move |at: &usize| {
             filter.is_empty() || skip::find_failing_column(filter, self.batch.entry(*at).key, true).is_none()
         };
-        (self.position..self.batch.tids.len()).take_while(passes).map(|at| self.batch.tids[at].block)
+        (self.next_in_batch..self.batch.tids.len()).take_while(passes).map(|at| self.batch.tids[at].block)
     }
 
     /// Reports that the caller found no visible row for the current entry. Such entries are removed in batches if their
@@ -359,7 +359,7 @@ impl BTreeScan {
             self.dead_check_backoff -= 1;
             return Ok(());
         }
-        let (batch, at) = (&mut self.batch, self.position - 1 - before);
+        let (batch, at) = (&mut self.batch, self.next_in_batch - 1 - before);
         batch.invisible_tids.push(batch.tids[at]);
         let is_last = matches!(
             self.state,
@@ -375,10 +375,10 @@ impl BTreeScan {
             let entry = batch.entry(at.min(batch.spans.len() - 1));
             let stored = [key_head(entry.key), &tid_bytes(entry.tid)].concat();
             if self.tree.delete_dead_entries(heap, &stored, rows, batch.vacuum_cycle)? {
-                self.failed_dead_checks = 0;
+                self.unproductive_dead_checks = 0;
             } else {
-                self.failed_dead_checks = (self.failed_dead_checks + 1).min(8);
-                self.dead_check_backoff = MIN_DEAD_CANDIDATES << (2 * self.failed_dead_checks);
+                self.unproductive_dead_checks = (self.unproductive_dead_checks + 1).min(8);
+                self.dead_check_backoff = MIN_DEAD_CANDIDATES << (2 * self.unproductive_dead_checks);
             }
         }
         Ok(())
@@ -387,7 +387,9 @@ impl BTreeScan {
     /// Saves the current position, for [`BTreeScan::restore`].
     pub fn mark(&self) -> ScanMark {
         ScanMark(match &self.state {
-            ScanState::InBatch(_) if self.position > 0 => Some(self.batch.full_key(self.position - 1)),
+            ScanState::InBatch(_) if self.next_in_batch > 0 => {
+                Some(self.batch.full_key(self.next_in_batch - 1))
+            }
             ScanState::AtKey(key) => Some(key.clone()),
             _ => None,
         })
@@ -409,14 +411,14 @@ impl BTreeScan {
             (ScanState::InBatch(Continuation::Forward(NO_SIBLING)), Direction::Forward)
             | (ScanState::InBatch(Continuation::Backward(None)), Direction::Backward) => {
                 self.batch.clear();
-                (self.state, self.position) = (ScanState::End(direction), 0);
+                (self.state, self.next_in_batch) = (ScanState::End(direction), 0);
                 return Ok(false);
             }
             _ => {}
         }
-        let mut next = self.start(direction)?;
+        let mut next = self.start_or_resume(direction)?;
         loop {
-            self.position = 0;
+            self.next_in_batch = 0;
             if !self.batch.tids.is_empty() {
                 self.state = ScanState::InBatch(next);
                 return Ok(true);
@@ -459,14 +461,16 @@ impl BTreeScan {
     }
 
     /// Starts or resumes the scan from its current position, and returns where to continue.
-    fn start(&mut self, direction: Direction) -> PgResult<Continuation> {
+    fn start_or_resume(&mut self, direction: Direction) -> PgResult<Continuation> {
         let state = std::mem::replace(&mut self.state, ScanState::NotStarted);
         let position = match state {
             ScanState::InBatch(next) if next.direction() == direction => {
                 self.batch.clear();
                 return Ok(next);
             }
-            ScanState::InBatch(_) if self.position > 0 => Some(self.batch.full_key(self.position - 1)),
+            ScanState::InBatch(_) if self.next_in_batch > 0 => {
+                Some(self.batch.full_key(self.next_in_batch - 1))
+            }
             ScanState::AtKey(key) => Some(key),
             ScanState::InBatch(_) | ScanState::NotStarted | ScanState::End(_) => None,
         };
@@ -508,8 +512,8 @@ impl BTreeScan {
         let node = Node::new(&page)?;
         let low = from.or(self.range.low.as_deref()).unwrap_or(&[]);
         // If the right sibling starts above the range, no leaf further right has entries in it.
-        let high =
-            Some(self.range.end()).filter(|end| node.high_key().is_none_or(|bound| !is_below(bound, end)));
+        let high = Some(self.range.upper_bound())
+            .filter(|end| node.high_key().is_none_or(|bound| !is_below(bound, end)));
         let first = node.seek(low);
         let end = high.map_or(node.end_slot(), |high| node.lower_bound_from_slot(first, high));
         let max_entries = std::mem::replace(&mut self.next_batch_entries, BATCH_ENTRY_LIMIT);

@@ -51,27 +51,27 @@ struct EqualEntries {
 
 /// The rows that one uniqueness check has found to be dead.
 struct KnownDeadRows {
-    dead: FxHashSet<Tid>,
-    cycle: VacuumCycle,
+    tids: FxHashSet<Tid>,
+    vacuum_cycle: VacuumCycle,
 }
 
 impl KnownDeadRows {
     fn new(tree: &BTree) -> Self {
-        Self { dead: FxHashSet::default(), cycle: tree.vacuum_cycle() }
+        Self { tids: FxHashSet::default(), vacuum_cycle: tree.vacuum_cycle() }
     }
 
     /// Returns those of `tids` whose rows must still be checked for liveness, because they are neither known to be dead
     /// nor in `except`. Returns `None` if a vacuum pass has completed meanwhile: the TID of a dead row may have been
     /// reused, so the uniqueness check must start over.
     fn unchecked_tids(&mut self, tree: &BTree, tids: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
-        if self.cycle != tree.vacuum_cycle() {
+        if self.vacuum_cycle != tree.vacuum_cycle() {
             *self = Self::new(tree);
             return None;
         }
         Some(
             tids.iter()
                 .copied()
-                .filter(|found| !except.contains(found) && !self.dead.contains(found))
+                .filter(|found| !except.contains(found) && !self.tids.contains(found))
                 .collect(),
         )
     }
@@ -132,10 +132,10 @@ impl BTree {
                     LeafInsertResult::Done => {
                         run.mtr.commit();
                         let duplicate = unique == UniqueCheckMode::Deferred
-                            && self.any_may_be_live(txn, heap, &new, &mut judged.dead)?;
-                        if judged.dead.len() >= MIN_DEAD_CANDIDATES {
-                            let rows = judged.dead.into_iter().take(2 * MIN_DEAD_CANDIDATES).collect();
-                            self.delete_dead_entries(heap, key, rows, judged.cycle)?;
+                            && self.any_may_be_live(txn, heap, &new, &mut judged.tids)?;
+                        if judged.tids.len() >= MIN_DEAD_CANDIDATES {
+                            let rows = judged.tids.into_iter().take(2 * MIN_DEAD_CANDIDATES).collect();
+                            self.delete_dead_entries(heap, key, rows, judged.vacuum_cycle)?;
                         }
                         return Ok(if duplicate {
                             IndexInsertResult::PossibleDuplicate
@@ -147,7 +147,7 @@ impl BTree {
                         drop(run);
                         self.finish_split(found[at].block)?;
                     }
-                    LeafInsertResult::Full(bytes) => {
+                    LeafInsertResult::NeedsFreeBytes(bytes) => {
                         drop(run);
                         self.free_space_or_split(&found[at], Some(heap), entry.full_key(), bytes)?;
                     }
@@ -224,11 +224,13 @@ impl BTree {
     ) -> PgResult<Option<Tid>> {
         for &tid in rows {
             match heap.liveness(txn, tid)? {
-                Liveness::Dead => drop(known_dead.dead.insert(tid)),
-                Liveness::Live(at) if self.is_same_row(key, tid, known_dead.cycle)? => return Ok(Some(at)),
+                Liveness::Dead => drop(known_dead.tids.insert(tid)),
+                Liveness::Live(at) if self.is_same_row(key, tid, known_dead.vacuum_cycle)? => {
+                    return Ok(Some(at));
+                }
                 Liveness::Live(_) => return Ok(None),
                 Liveness::InProgress(xid, _) => {
-                    let action = RowAction::Insert { index_file: Some(self.rel_node().0) };
+                    let action = RowAction::Insert { index_file_number: Some(self.rel_node().0) };
                     txn.with_row_wait(heap.row_wait_info(inserted_tid, action), || txn.wait_for_xid(xid))?;
                     return Ok(None);
                 }

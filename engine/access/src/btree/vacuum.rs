@@ -24,7 +24,7 @@ use crate::tuple::Tid;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IndexVacuumStats {
     /// The number of remaining entries.
-    pub entries_left: u64,
+    pub entries_remaining: u64,
     /// The number of removed entries.
     pub entries_removed: u64,
     /// The number of nodes unlinked from the tree.
@@ -149,8 +149,8 @@ impl BTree {
                 })
             })?;
         }
-        stats.entries_left += left - auxiliary;
-        if left == 0 && right != NO_SIBLING && self.delete_leaf(leaf, &self.leaf_deletion.lock())? {
+        stats.entries_remaining += left - auxiliary;
+        if left == 0 && right != NO_SIBLING && self.delete_leaf(leaf, &self.leaf_deletion_lock.lock())? {
             stats.pages_deleted += 1;
         }
         Ok(right)

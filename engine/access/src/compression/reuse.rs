@@ -15,7 +15,7 @@ const MAX_CACHED_VALUES: usize = 64;
 const MAX_CACHE_BYTES: usize = 1 << 20;
 /// The size of the largest value whose compressed form is cached. Reusing a cached form requires decompressing it, to
 /// compare it with the value. For a larger value, that could exceed the memory limit.
-const MAX_VALUE_BYTES: usize = 1 << 20;
+const MAX_CACHED_VALUE_BYTES: usize = 1 << 20;
 
 thread_local! {
     /// The total size in bytes of [`COMPRESSED_CACHE`], or `None` if no [`CompressionReuseGuard`] is active.
@@ -62,7 +62,9 @@ pub(crate) fn without_caching<T>(read: impl FnOnce() -> T) -> T {
 }
 
 pub(super) fn cache_compressed(value: &[u8], compressed: Cow<'_, [u8]>) {
-    let Some(mut bytes) = CACHED_BYTES.get().filter(|_| value.len() <= MAX_VALUE_BYTES) else { return };
+    let Some(mut bytes) = CACHED_BYTES.get().filter(|_| value.len() <= MAX_CACHED_VALUE_BYTES) else {
+        return;
+    };
     COMPRESSED_CACHE.with_borrow_mut(|forms| {
         while (bytes > MAX_CACHE_BYTES || forms.len() == MAX_CACHED_VALUES)
             && let Some((_, oldest)) = forms.pop_back()
@@ -77,7 +79,7 @@ pub(super) fn cache_compressed(value: &[u8], compressed: Cow<'_, [u8]>) {
 /// Returns a cached compressed form of `value`. If there are several, chooses the one equal to `preferred`, then one
 /// compressed with `method`, then the most recent.
 pub(crate) fn find_cached(value: &[u8], preferred: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
-    if CACHED_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_VALUE_BYTES {
+    if CACHED_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_CACHED_VALUE_BYTES {
         return Ok(None);
     }
     let hash = FxBuildHasher.hash_one(value);

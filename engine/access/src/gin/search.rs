@@ -128,33 +128,35 @@ struct TidMerge {
     required_matches: usize,
     inputs: Vec<TidStream>,
     /// The current TID of each input stream that is not exhausted, with the stream's index.
-    positions: BinaryHeap<Reverse<(Tid, usize)>>,
+    current_tids: BinaryHeap<Reverse<(Tid, usize)>>,
 }
 
 impl TidMerge {
     fn new(required_matches: usize, mut inputs: Vec<TidStream>) -> PgResult<TidMerge> {
-        let mut positions = BinaryHeap::with_capacity(inputs.len());
+        let mut current_tids = BinaryHeap::with_capacity(inputs.len());
         for (at, part) in inputs.iter_mut().enumerate() {
-            positions.extend(part.seek(Tid::new(0, 0))?.map(|tid| Reverse((tid, at))));
+            current_tids.extend(part.seek(Tid::new(0, 0))?.map(|tid| Reverse((tid, at))));
         }
-        Ok(TidMerge { required_matches, inputs, positions })
+        Ok(TidMerge { required_matches, inputs, current_tids })
     }
 
     fn seek(&mut self, mut from: Tid) -> PgResult<Option<Tid>> {
-        let mut lowest = Vec::with_capacity(self.required_matches.min(self.positions.len()));
+        let mut lowest = Vec::with_capacity(self.required_matches.min(self.current_tids.len()));
         loop {
             interrupts::check()?;
             while lowest.len() < self.required_matches {
-                let Some(Reverse((tid, at))) = self.positions.pop() else { return Ok(None) };
+                let Some(Reverse((tid, at))) = self.current_tids.pop() else { return Ok(None) };
                 match tid < from {
-                    true => self.positions.extend(self.inputs[at].seek(from)?.map(|tid| Reverse((tid, at)))),
+                    true => {
+                        self.current_tids.extend(self.inputs[at].seek(from)?.map(|tid| Reverse((tid, at))))
+                    }
                     false => lowest.push((tid, at)),
                 }
             }
             // No TID below the highest of these can occur in enough parts.
             from = lowest[self.required_matches - 1].0;
             let agree = lowest[0].0 == from;
-            self.positions.extend(lowest.drain(..).map(Reverse));
+            self.current_tids.extend(lowest.drain(..).map(Reverse));
             if agree {
                 return Ok(Some(from));
             }

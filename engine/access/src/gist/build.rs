@@ -15,15 +15,15 @@ use crate::tuple::Tid;
 pub struct GistBuilder<'a> {
     tree: &'a Gist,
     columns: &'a GistColumns,
-    spare_bytes: usize,
+    free_bytes_per_node: usize,
     /// For each level, starting with the leaves: the items of the node being filled, and their total size.
     pending_nodes: Vec<(Items, usize)>,
 }
 
 impl<'a> GistBuilder<'a> {
-    /// Creates a builder that leaves `spare_bytes` free on each node.
-    pub fn new(tree: &'a Gist, columns: &'a GistColumns, spare_bytes: usize) -> Self {
-        GistBuilder { tree, columns, spare_bytes, pending_nodes: vec![Default::default()] }
+    /// Creates a builder that leaves `free_bytes_per_node` free on each node.
+    pub fn new(tree: &'a Gist, columns: &'a GistColumns, free_bytes_per_node: usize) -> Self {
+        GistBuilder { tree, columns, free_bytes_per_node, pending_nodes: vec![Default::default()] }
     }
 
     /// Adds an entry. The tree is correct regardless of the order of entries.
@@ -52,7 +52,7 @@ impl<'a> GistBuilder<'a> {
             self.pending_nodes.push(Default::default());
         }
         let ((items, bytes), added) = (&self.pending_nodes[level], item.len() + SLOT_BYTES);
-        if items.len() >= 2 && bytes + added + self.spare_bytes > NODE_CAPACITY_BYTES {
+        if items.len() >= 2 && bytes + added + self.free_bytes_per_node > NODE_CAPACITY_BYTES {
             self.finish_node(level)?;
         }
         let (items, bytes) = &mut self.pending_nodes[level];

@@ -35,7 +35,7 @@ impl Gist {
     ///
     /// # Errors
     /// Same as [`Gist::verify`].
-    pub fn check(&self, columns: &GistColumns) -> PgResult<Vec<(Vec<u8>, Tid)>> {
+    pub fn check_and_list_entries(&self, columns: &GistColumns) -> PgResult<Vec<(Vec<u8>, Tid)>> {
         let mut entries = Vec::new();
         self.verify(columns, &mut |key, payload, tid| {
             entries.push(([key, payload].concat(), tid));

@@ -72,7 +72,7 @@ impl Gist {
         blocks: &mut Vec<(BlockNo, PinnedPage)>,
     ) -> PgResult<usize> {
         loop {
-            let needed = self.try_insert(columns, entry, blocks)?;
+            let needed = self.try_insert_with_blocks(columns, entry, blocks)?;
             if needed <= blocks.len() {
                 return Ok(needed);
             }
@@ -84,7 +84,7 @@ impl Gist {
 
     /// Inserts the item if the new blocks in `blocks` are enough for it. Returns the number of new blocks that the
     /// insertion needs.
-    fn try_insert(
+    fn try_insert_with_blocks(
         &self,
         columns: &GistColumns,
         entry: NewEntry<'_>,

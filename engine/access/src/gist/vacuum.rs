@@ -35,10 +35,10 @@ impl Gist {
         while let Some(visit) = walk.next(self)? {
             let left = match self.inspect_node(&mut walk, &visit, is_dead)? {
                 NodeInspection::NotLeaf => continue,
-                NodeInspection::Clean(entries) => entries,
+                NodeInspection::AllLive(entries) => entries,
                 NodeInspection::HasDeadEntries => self.vacuum_leaf(&mut walk, &visit, is_dead, &mut stats)?,
             };
-            stats.entries_left += left;
+            stats.entries_remaining += left;
             if left == 0 && visit.block != ROOT_BLOCK {
                 empty.insert(visit.block);
             }
@@ -64,7 +64,7 @@ impl Gist {
             return Ok(NodeInspection::HasDeadEntries);
         }
         let leaf = walk.enter_node(visit, &page, &mut |_| true)?;
-        Ok(leaf.map_or(NodeInspection::NotLeaf, |leaf| NodeInspection::Clean(u64::from(leaf.len()))))
+        Ok(leaf.map_or(NodeInspection::NotLeaf, |leaf| NodeInspection::AllLive(u64::from(leaf.len()))))
     }
 
     /// Visits a node and, if it is a leaf, removes the entries of dead rows under the same latch, so that a concurrent
@@ -167,7 +167,7 @@ enum NodeInspection {
     /// The node is not a leaf of the tree.
     NotLeaf,
     /// A leaf with this many entries, all for live rows.
-    Clean(u64),
+    AllLive(u64),
     /// A leaf with entries for dead rows.
     HasDeadEntries,
 }

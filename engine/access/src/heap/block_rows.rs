@@ -28,7 +28,7 @@ impl BlockRows {
     ///
     /// # Errors
     /// Returns any error from the volume.
-    pub fn fetch(
+    pub fn fetch_same_block(
         &mut self,
         heap: &Heap,
         roots: &[Tid],
@@ -77,7 +77,7 @@ impl BlockRows {
                 find_in_hot_chain(page, root.slot, |row| snapshot.is_visible(&row.mvcc_header(), cache))?
             {
                 if self.bytes.capacity() - start < row.bytes().len() {
-                    self.grow(roots.len(), row.bytes().len());
+                    self.reserve_for_rows(roots.len(), row.bytes().len());
                 }
                 self.bytes.extend_from_slice(row.bytes());
                 tid = Tid::new(root.block, slot);
@@ -88,7 +88,7 @@ impl BlockRows {
     }
 
     #[cold]
-    fn grow(&mut self, rows: usize, row_bytes: usize) {
+    fn reserve_for_rows(&mut self, rows: usize, row_bytes: usize) {
         let wanted = (self.bytes.len() + rows * row_bytes).next_power_of_two();
         let wanted = if wanted > MAX_RETAINED_BYTES && rows > 1 { redoubt_page::PAGE_BYTES } else { wanted };
         self.bytes.reserve_exact(wanted.saturating_sub(self.bytes.len()));

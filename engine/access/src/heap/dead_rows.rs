@@ -4,7 +4,7 @@ use crate::tuple::Tid;
 
 /// The minimum average number of dead rows per block range in the lookup directory of [`DeadRows`]. The directory has
 /// one entry per range, so this minimum bounds its memory.
-const ROWS_PER_RANGE: usize = 16;
+const MIN_DEAD_ROWS_PER_RANGE: usize = 16;
 
 /// The sorted TIDs of dead rows. To speed up lookups, a directory records where each of a series of equal-sized block
 /// ranges starts in the list.
@@ -19,7 +19,7 @@ pub(super) struct DeadRows<'a> {
 impl<'a> DeadRows<'a> {
     pub(super) fn new(rows: &'a [Tid]) -> Self {
         let [first_block, last_block] = [rows.first(), rows.last()].map(|row| row.map_or(0, |row| row.block));
-        let ranges = u32::try_from(rows.len() / ROWS_PER_RANGE + 2).unwrap_or(u32::MAX);
+        let ranges = u32::try_from(rows.len() / MIN_DEAD_ROWS_PER_RANGE + 2).unwrap_or(u32::MAX);
         let blocks_per_range = (last_block - first_block) / ranges + 1;
         let (mut range_starts, mut at) = (Vec::new(), 0);
         for on_block in rows.chunk_by(|a, b| a.block == b.block) {

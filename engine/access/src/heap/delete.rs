@@ -89,7 +89,7 @@ impl Heap {
         }
         let references = toast_pointers(old)?;
         let infomask = old.infomask() & !mask::HOT_UPDATED | mask::KEYS_UPDATED;
-        let command = txn.command_for_delete(old.xmin(), old.mvcc_header().command);
+        let command = txn.command_id_for_delete(old.xmin(), old.mvcc_header().command);
         let end = encode_xmax_fields(xid, command, successor, infomask);
         let slot = PatchTarget::Slot(tid.slot - 1);
         mtr.change(page, &Op::PatchBytes { target: slot, offset: XMAX_OFFSET, bytes: &end });

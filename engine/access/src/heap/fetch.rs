@@ -291,7 +291,7 @@ impl Heap {
 
     /// Sorts `roots`, which are TIDs from index entries, and retains those whose rows no current or future snapshot can
     /// see. Reads no pages from storage: a row that cannot be checked from memory alone counts as live.
-    pub(crate) fn retain_dead(&self, roots: &mut Vec<Tid>, horizon: &Horizon) {
+    pub(crate) fn retain_dead_roots(&self, roots: &mut Vec<Tid>, horizon: &Horizon) {
         let mut all = std::mem::take(roots);
         all.sort_unstable();
         for rows in all.chunk_by(|a, b| a.block == b.block).filter(|rows| rows[0].block < self.nblocks()) {

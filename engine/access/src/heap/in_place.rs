@@ -20,7 +20,7 @@ impl Heap {
     /// # Errors
     /// Returns any error from the volume.
     pub fn update_in_place(&self, tid: Tid, xmin: Option<Xid>, row: &[u8]) -> PgResult<bool> {
-        redoubt_txn::mark_time_coarsely(&self.space)?;
+        redoubt_txn::mark_time_unless_recent(&self.space)?;
         let pin = self.pin(tid.block)?;
         let mut mtr = self.pool().begin_mtr(1, row.len() + 64)?;
         let page = mtr.latch(&pin);

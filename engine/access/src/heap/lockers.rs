@@ -19,7 +19,7 @@ pub struct Locker {
     /// The lock mode.
     pub mode: RowLockMode,
     /// Whether the transaction has updated or deleted the row.
-    pub has_changed: bool,
+    pub has_modified_row: bool,
 }
 
 impl Heap {
@@ -44,7 +44,9 @@ impl Heap {
                     let XidState::Running(backend) = self.txns.xid_state_blocking(xid)? else { continue };
                     match lockers.iter_mut().find(|known| known.xid == xid) {
                         Some(known) => known.mode = known.mode.max(mode),
-                        None => lockers.push(Locker { xid, backend, mode, has_changed: xid == row.xmax() }),
+                        None => {
+                            lockers.push(Locker { xid, backend, mode, has_modified_row: xid == row.xmax() })
+                        }
                     }
                 }
                 if !lockers.is_empty()

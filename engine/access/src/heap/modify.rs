@@ -268,7 +268,7 @@ impl Heap {
 
     /// Describes a wait for a row of this table; see [`Txn::with_row_wait`].
     pub fn row_wait_info(&self, tid: Tid, action: RowAction) -> RowWait {
-        RowWait { action, table: self.table.relation, block: tid.block, slot: tid.slot }
+        RowWait { action, table_oid: self.table.relation, block: tid.block, slot: tid.slot }
     }
 
     /// Records a write for serializable conflict detection. Writes to the overflow fork are ignored, because TOAST

@@ -72,7 +72,7 @@ impl Heap {
         if !self.fetch_without_detoasting(tid, &mut row)? {
             return Ok(None);
         }
-        let Some(value) = raw_values(row.bytes())?.get(column).copied() else { return Ok(None) };
+        let Some(value) = stored_column_values(row.bytes())?.get(column).copied() else { return Ok(None) };
         Ok(self.fetch_without_decompressing(value)?.and_then(|stored| compression::method_name(&stored)))
     }
 
@@ -139,7 +139,7 @@ impl Heap {
 
     pub(super) fn detoast_columns(&self, row: &[u8], is_wanted: &dyn Fn(usize) -> bool) -> PgResult<Vec<u8>> {
         let (mut whole, mut has_references) = (row[..HEADER_BYTES].to_vec(), false);
-        for (column, value) in raw_values(row)?.into_iter().enumerate() {
+        for (column, value) in stored_column_values(row)?.into_iter().enumerate() {
             if is_toasted(value) && is_wanted(column) {
                 whole.extend(self.detoast_value(value)?);
             } else {
@@ -172,7 +172,7 @@ impl Heap {
     /// Marks one TOAST chunk as deleted, and returns the TID of the next.
     fn delete_chunk(&self, txn: &Txn, xid: Xid, at: Tid, remaining_chunks: usize) -> PgResult<Tid> {
         self.pool().throttle()?;
-        let pin = self.pin_chunk(at.block, remaining_chunks)?;
+        let pin = self.pin_toast_chunk(at.block, remaining_chunks)?;
         let mut mtr = self.pool().begin_mtr(1, 128)?;
         let page = mtr.latch(&pin);
         let piece = tuple(mtr.page(page), at.slot).ok_or_else(missing_chunk_error)?;
@@ -226,7 +226,8 @@ impl Heap {
         let mut value = Vec::with_capacity(reference.len.min(1 << 20));
         let mut at = reference.first_chunk;
         while at.is_valid() {
-            let pin = overflow.pin_chunk(at.block, (reference.len - value.len()) / TOAST_CHUNK_BYTES)?;
+            let pin =
+                overflow.pin_toast_chunk(at.block, (reference.len - value.len()) / TOAST_CHUNK_BYTES)?;
             let page = pin.read();
             let piece = tuple(&page, at.slot).ok_or_else(missing_chunk_error)?;
             at = next_chunk_tid(piece)?;
@@ -295,7 +296,7 @@ pub(super) fn toast_pointers(row: TupleRef<'_>) -> PgResult<Vec<StoredToastPoint
     Ok(toast_pointers_by_column(row.bytes())?.into_iter().map(|(_, reference)| reference).collect())
 }
 
-pub(super) fn raw_values(row: &[u8]) -> PgResult<Vec<&[u8]>> {
+pub(super) fn stored_column_values(row: &[u8]) -> PgResult<Vec<&[u8]>> {
     let tuple = TupleRef::new(row).ok_or_else(missing_chunk_error)?;
     let mut values = tuple.values();
     (0..tuple.natts()).map(|_| values.next_stored_bytes()).collect()

@@ -82,10 +82,10 @@ impl PrunePlan {
             }
         }
         for &(root, _) in redirects.iter().filter(|(_, first)| !current_heap_only.contains(*first)) {
-            plan.plan_chain(page, horizon, root, &mut reached, &mut members)?;
+            plan.plan_hot_chain(page, horizon, root, &mut reached, &mut members)?;
         }
         for &(root, _) in others.iter().filter(|(_, tuple)| !tuple.has_flag(mask::HEAP_ONLY)) {
-            plan.plan_chain(page, horizon, root, &mut reached, &mut members)?;
+            plan.plan_hot_chain(page, horizon, root, &mut reached, &mut members)?;
         }
         for (slot, tuple) in others {
             let xmax = tuple.xmax();
@@ -100,7 +100,7 @@ impl PrunePlan {
         Ok(plan)
     }
 
-    fn plan_chain(
+    fn plan_hot_chain(
         &mut self,
         page: &Page,
         horizon: &Horizon,

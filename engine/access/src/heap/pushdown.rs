@@ -35,7 +35,7 @@ static HEAP_ROW_LAYOUT: LazyLock<RowLayout> = LazyLock::new(|| RowLayout {
 
 /// A condition that a row must satisfy.
 #[derive(Clone, Debug)]
-pub enum Condition {
+pub enum PushdownCondition {
     /// Compares a column with a value. Text is compared by code point.
     Compare {
         /// The zero-based column number.
@@ -49,9 +49,9 @@ pub enum Condition {
         ignores_trailing_spaces: bool,
     },
     /// All of these conditions must hold.
-    All(Vec<Condition>),
+    All(Vec<PushdownCondition>),
     /// At least one of these conditions must hold.
-    Any(Vec<Condition>),
+    Any(Vec<PushdownCondition>),
 }
 
 /// Describes the rows and columns that storage may omit from a scan. The parts of a parallel scan share it by cloning.
@@ -62,13 +62,13 @@ pub struct Pushdown {
     can_pre_aggregate: bool,
 }
 
-impl Condition {
+impl PushdownCondition {
     /// Appends the column of each comparison to `columns`. Returns false if the condition contains an empty `All` or
     /// `Any`.
     fn collect_columns(&self, columns: &mut Vec<usize>) -> bool {
         match self {
-            Condition::Compare { column, .. } => columns.push(usize::from(*column)),
-            Condition::All(terms) | Condition::Any(terms) => {
+            PushdownCondition::Compare { column, .. } => columns.push(usize::from(*column)),
+            PushdownCondition::All(terms) | PushdownCondition::Any(terms) => {
                 return !terms.is_empty() && terms.iter().all(|term| term.collect_columns(columns));
             }
         }
@@ -84,7 +84,7 @@ impl Pushdown {
     /// grouped or aggregated. For all-visible blocks, the scan may then return synthetic rows that give the same
     /// aggregate results.
     pub fn new(
-        conditions: &[Condition],
+        conditions: &[PushdownCondition],
         columns: impl Iterator<Item = usize>,
         roles: Option<Vec<FieldRole>>,
     ) -> Option<Self> {
@@ -196,18 +196,18 @@ impl FilteredPageWindow {
 /// targets are known. Returns the index of the test to run first, or `None` if storage nodes cannot evaluate the
 /// condition.
 fn compile_condition(
-    condition: &Condition,
+    condition: &PushdownCondition,
     pass_target: u8,
     fail_target: u8,
     tests: &mut Vec<FieldTest>,
 ) -> Option<u8> {
     match condition {
-        Condition::All(terms) => compile_conjunction(terms, pass_target, fail_target, tests),
-        Condition::Any(terms) if terms.is_empty() => None,
-        Condition::Any(terms) => terms
+        PushdownCondition::All(terms) => compile_conjunction(terms, pass_target, fail_target, tests),
+        PushdownCondition::Any(terms) if terms.is_empty() => None,
+        PushdownCondition::Any(terms) => terms
             .iter()
             .try_rfold(fail_target, |next, term| compile_condition(term, pass_target, next, tests)),
-        &Condition::Compare {
+        &PushdownCondition::Compare {
             column: field_index,
             accepted_orderings,
             ref value,
@@ -239,7 +239,7 @@ fn compile_condition(
 
 /// Compiles a conjunction into tests for the storage nodes, omitting the terms that they cannot evaluate.
 fn compile_conjunction(
-    terms: &[Condition],
+    terms: &[PushdownCondition],
     on_pass: u8,
     on_fail: u8,
     tests: &mut Vec<FieldTest>,

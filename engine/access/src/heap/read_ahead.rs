@@ -28,7 +28,7 @@ impl Heap {
     }
 
     /// Pins the block of a TOAST chunk, and reads ahead for the value's `remaining_chunks`.
-    pub(super) fn pin_chunk(&self, block: BlockNo, remaining_chunks: usize) -> PgResult<PinnedPage> {
+    pub(super) fn pin_toast_chunk(&self, block: BlockNo, remaining_chunks: usize) -> PgResult<PinnedPage> {
         let before = ColdReadCount::now();
         let pin = self.pin(block)?;
         if before.has_increased() {

@@ -39,7 +39,7 @@ pub enum Direction {
 pub struct HeapScan {
     heap: Arc<Heap>,
     snapshot: Snapshot,
-    access: Access,
+    access_strategy: Access,
     first_block: BlockNo,
     /// The block after the last one to scan.
     end_block: BlockNo,
@@ -101,12 +101,12 @@ impl HeapScan {
     pub fn for_blocks(heap: Arc<Heap>, snapshot: Snapshot, first: BlockNo, end: BlockNo) -> Self {
         let end_block = end.min(heap.nblocks());
         let is_large = heap.is_large_scan(end_block.saturating_sub(first));
-        let access = if is_large { Access::Once } else { Access::Normal };
+        let access_strategy = if is_large { Access::Once } else { Access::Normal };
         let read_ahead = ScanReadAhead::default();
         Self {
             heap,
             snapshot,
-            access,
+            access_strategy,
             first_block: first.min(end_block),
             end_block,
             block: None,
@@ -125,7 +125,7 @@ impl HeapScan {
 
     /// Prevents the scan from evicting other pages from the buffer pool, even if the scan is small.
     pub fn with_bulk_read(mut self) -> Self {
-        self.access = Access::Once;
+        self.access_strategy = Access::Once;
         self
     }
 
@@ -141,7 +141,8 @@ impl HeapScan {
     /// Starts fetching blocks that will certainly be read, unless storage will filter them.
     pub fn read_ahead(&self, blocks: impl IntoIterator<Item = BlockNo>) {
         if self.filtered_pages.is_none() {
-            self.heap.read_ahead(blocks.into_iter().take(self.heap.max_read_ahead_blocks()), self.access);
+            self.heap
+                .read_ahead(blocks.into_iter().take(self.heap.max_read_ahead_blocks()), self.access_strategy);
         }
     }
 
@@ -284,7 +285,12 @@ impl HeapScan {
         match next.filter(|block| (self.first_block..self.end_block).contains(block)) {
             Some(block) => {
                 if direction == Direction::Forward {
-                    self.read_ahead.prefetch_before_read(&self.heap, block, self.end_block, self.access);
+                    self.read_ahead.prefetch_before_read(
+                        &self.heap,
+                        block,
+                        self.end_block,
+                        self.access_strategy,
+                    );
                 }
                 self.load_block(block)?;
                 self.position =
@@ -308,7 +314,7 @@ impl HeapScan {
             .map_or(Ok(None), |window| window.take_page(&self.heap, block, self.end_block))?
         {
             Some(page) => self.page = page,
-            None => self.page.copy_from(&self.heap.pin_with_access(block, self.access)?.read()),
+            None => self.page.copy_from(&self.heap.pin_with_access(block, self.access_strategy)?.read()),
         }
         self.block = Some(block);
         self.visible_slots.clear();

@@ -16,7 +16,7 @@ use crate::value::{self, ValueReader};
 #[derive(Default)]
 pub(super) struct SyntheticRows {
     bytes: Vec<u8>,
-    rows: Vec<Range<usize>>,
+    row_ranges: Vec<Range<usize>>,
 }
 
 impl SyntheticRows {
@@ -25,7 +25,7 @@ impl SyntheticRows {
     /// group.
     pub(super) fn load(&mut self, page: &Page, slots: &mut Vec<u16>) -> PgResult<()> {
         self.bytes.clear();
-        self.rows.clear();
+        self.row_ranges.clear();
         if !Group::is_aggregated_page(page) {
             return Ok(());
         }
@@ -34,14 +34,14 @@ impl SyntheticRows {
                 page.item(slot - 1).and_then(Group::decode).filter(|group| group.row.len() >= HEADER_BYTES);
             let group = group.ok_or_else(|| value::corrupt_value_error("a group of rows"))?;
             self.add_group_rows(&group)?;
-            slots.resize(self.rows.len(), slot);
+            slots.resize(self.row_ranges.len(), slot);
         }
         Ok(())
     }
 
     #[inline]
     pub(super) fn get(&self, at: usize) -> Option<&[u8]> {
-        self.rows.get(at).map(|row| &self.bytes[row.clone()])
+        self.row_ranges.get(at).map(|row| &self.bytes[row.clone()])
     }
 
     fn add_group_rows(&mut self, group: &Group<&[u8]>) -> PgResult<()> {
@@ -74,7 +74,7 @@ impl SyntheticRows {
                 self.bytes.extend_from_slice(&group.row[copied..]);
                 row = start..self.bytes.len();
             }
-            self.rows.push(row.clone());
+            self.row_ranges.push(row.clone());
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use redoubt_txn::Txn;
 
 use crate::compression;
 use crate::heap::overflow::{
-    StoredToastPointer, TOAST_POINTER_BYTES, is_toasted, raw_values, toast_pointers_by_column,
+    StoredToastPointer, TOAST_POINTER_BYTES, is_toasted, stored_column_values, toast_pointers_by_column,
 };
 use crate::heap::{Heap, MAX_TUPLE_BYTES};
 use crate::tuple::{HEADER_BYTES, TupleRef, mask, set_external_flag};
@@ -32,9 +32,9 @@ const MAX_INLINE_UNCOMPRESSED_BYTES: usize = 4000;
 #[derive(Clone, Debug)]
 pub struct ToastOptions {
     /// `attstorage` and `attcompression` of each column.
-    pub columns: Arc<[(char, char)]>,
+    pub storage_and_compression: Arc<[(char, char)]>,
     /// The compression method for columns that do not specify one.
-    pub default_method: char,
+    pub default_compression: char,
     /// `toast_tuple_target`: the size to which an oversized row is reduced.
     pub target_bytes: Option<usize>,
 }
@@ -43,8 +43,8 @@ impl ToastOptions {
     /// Returns a column's TOAST strategy: whether its values should stay inline as long as the row fits on a page, and
     /// their compression method, if any.
     fn column_strategy(&self, column: usize) -> (bool, Option<char>) {
-        let (storage, method) = self.columns.get(column).copied().unwrap_or(('x', '\0'));
-        let method = if method == '\0' { self.default_method } else { method };
+        let (storage, method) = self.storage_and_compression.get(column).copied().unwrap_or(('x', '\0'));
+        let method = if method == '\0' { self.default_compression } else { method };
         (matches!(storage, 'p' | 'm'), matches!(storage, 'x' | 'm').then_some(method))
     }
 }
@@ -95,12 +95,12 @@ impl Heap {
         assert!(is_passed_on, "a new row has only references of the version that it replaces");
         let mut result = ToastResult::default();
         if row.len() > TOAST_THRESHOLD_BYTES {
-            let values = raw_values(row)?.into_iter().map(Cow::Borrowed).collect();
-            let old_values = old.map(raw_values).transpose()?.unwrap_or_default();
+            let stored_values = stored_column_values(row)?.into_iter().map(Cow::Borrowed).collect();
+            let old_values = old.map(stored_column_values).transpose()?.unwrap_or_default();
             let mut draft = RowToaster {
                 heap: self,
                 txn,
-                values,
+                stored_values,
                 old_values,
                 row_bytes: row.len(),
                 created_values: Vec::new(),
@@ -120,7 +120,7 @@ impl Heap {
 struct RowToaster<'a> {
     heap: &'a Heap,
     txn: &'a Txn,
-    values: Vec<Cow<'a, [u8]>>,
+    stored_values: Vec<Cow<'a, [u8]>>,
     /// The stored values of the version that the row replaces.
     old_values: Vec<&'a [u8]>,
     row_bytes: usize,
@@ -135,21 +135,21 @@ impl<'a> RowToaster<'a> {
         });
         let target = target.min(MAX_TUPLE_BYTES);
         for (stays, limit) in [(false, target), (true, MAX_TUPLE_BYTES)] {
-            let mut columns = Vec::from_iter(0..self.values.len());
-            columns.retain(|&at| self.values[at].len() >= MIN_TOASTABLE_BYTES && rule(at).0 == stays);
-            columns.sort_by_key(|&at| Reverse(self.values[at].len()));
+            let mut columns = Vec::from_iter(0..self.stored_values.len());
+            columns.retain(|&at| self.stored_values[at].len() >= MIN_TOASTABLE_BYTES && rule(at).0 == stays);
+            columns.sort_by_key(|&at| Reverse(self.stored_values[at].len()));
             for &at in &columns {
                 if self.row_bytes <= target {
                     return Ok(());
                 }
-                let is_huge = !stays && self.values[at].len() > MAX_INLINE_UNCOMPRESSED_BYTES;
+                let is_huge = !stays && self.stored_values[at].len() > MAX_INLINE_UNCOMPRESSED_BYTES;
                 self.compress(at, rule(at).1)?;
                 // This value must move out of line anyway, and then the others may not need compressing.
-                if is_huge || self.values[at].len() > limit {
+                if is_huge || self.stored_values[at].len() > limit {
                     self.move_out_of_line(at)?;
                 }
             }
-            columns.sort_by_key(|&at| Reverse(self.values[at].len()));
+            columns.sort_by_key(|&at| Reverse(self.stored_values[at].len()));
             for at in columns {
                 if self.row_bytes > limit {
                     self.move_out_of_line(at)?;
@@ -166,9 +166,9 @@ impl<'a> RowToaster<'a> {
     /// Moves small values out of line until the row fits on a page. The values of columns that prefer inline storage
     /// are moved last.
     fn move_short_values_out_of_line(&mut self, prefers_inline: &dyn Fn(usize) -> bool) -> PgResult<()> {
-        let mut columns = Vec::from_iter(0..self.values.len());
-        columns.retain(|&at| self.values[at].len() > TOAST_POINTER_BYTES);
-        columns.sort_by_key(|&at| (prefers_inline(at), Reverse(self.values[at].len())));
+        let mut columns = Vec::from_iter(0..self.stored_values.len());
+        columns.retain(|&at| self.stored_values[at].len() > TOAST_POINTER_BYTES);
+        columns.sort_by_key(|&at| (prefers_inline(at), Reverse(self.stored_values[at].len())));
         for at in columns {
             if self.row_bytes > MAX_TUPLE_BYTES {
                 // An update keeps the stored value of a column that it has not changed.
@@ -183,7 +183,7 @@ impl<'a> RowToaster<'a> {
     /// unchanged, this reuses its stored form from the old row version. Otherwise it looks in the thread's cache of
     /// compressed values that were read recently.
     fn compress(&mut self, at: usize, method: Option<char>) -> PgResult<()> {
-        let (value, old) = (&*self.values[at], self.old_values.get(at).copied().unwrap_or_default());
+        let (value, old) = (&*self.stored_values[at], self.old_values.get(at).copied().unwrap_or_default());
         let is_longer = StoredToastPointer::decode(old).is_some_and(|reference| reference.len > value.len());
         let own = if is_longer { None } else { self.heap.fetch_without_decompressing(old)? };
         let read =
@@ -194,34 +194,34 @@ impl<'a> RowToaster<'a> {
             (None, _) => false,
         };
         if is_unchanged {
-            self.replace(at, old.into());
+            self.replace_value(at, old.into());
         } else if let Some(form) = read.or_else(|| compression::compress(value, method?)) {
-            self.replace(at, compressed::encode(&form).into());
+            self.replace_value(at, compressed::encode(&form).into());
         }
         Ok(())
     }
 
     fn move_out_of_line(&mut self, at: usize) -> PgResult<()> {
-        let value = &*self.values[at];
+        let value = &*self.stored_values[at];
         if value.len() > TOAST_POINTER_BYTES {
             let reference =
                 self.heap.store_toast_value(self.txn, compressed::decode(value).unwrap_or(value))?;
             self.created_values.push(reference);
-            self.replace(at, reference.encode().to_vec().into());
+            self.replace_value(at, reference.encode().to_vec().into());
         }
         Ok(())
     }
 
-    fn replace(&mut self, at: usize, value: Cow<'a, [u8]>) {
-        self.row_bytes = self.row_bytes - self.values[at].len() + value.len();
-        self.values[at] = value;
+    fn replace_value(&mut self, at: usize, value: Cow<'a, [u8]>) {
+        self.row_bytes = self.row_bytes - self.stored_values[at].len() + value.len();
+        self.stored_values[at] = value;
     }
 
     fn to_row(&self, header: &[u8]) -> Vec<u8> {
         let mut row = Vec::with_capacity(self.row_bytes);
         row.extend_from_slice(header);
-        self.values.iter().for_each(|value| row.extend_from_slice(value));
-        set_external_flag(&mut row, self.values.iter().any(|value| is_toasted(value)));
+        self.stored_values.iter().for_each(|value| row.extend_from_slice(value));
+        set_external_flag(&mut row, self.stored_values.iter().any(|value| is_toasted(value)));
         row
     }
 }

@@ -51,7 +51,7 @@ struct PagePrecheck {
     new_version_fits: bool,
     prune_hint: Option<Xid>,
     /// Whether the old version has TOASTed values.
-    has_external: bool,
+    has_toasted_values: bool,
     /// Whether the old version has no `xmax`.
     has_no_xmax: bool,
 }
@@ -62,7 +62,7 @@ impl PagePrecheck {
         PagePrecheck {
             new_version_fits: has_free_space(page, new_bytes, 0),
             prune_hint: prune_hint(page),
-            has_external: old.is_some_and(|old| old.has_flag(mask::HAS_EXTERNAL)),
+            has_toasted_values: old.is_some_and(|old| old.has_flag(mask::HAS_EXTERNAL)),
             has_no_xmax: old.is_some_and(|old| !old.xmax().is_valid()),
         }
     }
@@ -125,7 +125,7 @@ impl Heap {
             self.inspect_before_change(target, |page| PagePrecheck::read(page, tid.slot, len))
         };
         let preview = look(&mut target, row.len())?;
-        let shortened = if row.len() > TOAST_THRESHOLD_BYTES || preview.has_external {
+        let shortened = if row.len() > TOAST_THRESHOLD_BYTES || preview.has_toasted_values {
             // A version's values never change, so the old values can be read before the row is locked.
             let mut old = FetchBuf::default();
             let has_old = self.fetch_without_detoasting(tid, &mut old)?;
@@ -302,7 +302,7 @@ impl UpdateState<'_> {
         if self.options.key_changed {
             infomask |= mask::KEYS_UPDATED;
         }
-        let command = self.txn.command_for_delete(old.xmin(), old.mvcc_header().command);
+        let command = self.txn.command_id_for_delete(old.xmin(), old.mvcc_header().command);
         let end = encode_xmax_fields(self.xid, command, new, infomask);
         let slot = PatchTarget::Slot(self.tid.slot - 1);
         mtr.change(page, &Op::PatchBytes { target: slot, offset: XMAX_OFFSET, bytes: &end });

@@ -78,7 +78,7 @@ pub struct VacuumStats {
     /// The number of blocks scanned. The table's other blocks were skipped because they were known to need no work.
     pub pages_scanned: u32,
     /// The number of remaining rows on the scanned blocks, which are or may be visible to some snapshot.
-    pub rows_left: u64,
+    pub rows_remaining: u64,
     /// The number of remaining rows that are deleted but may still be visible to some snapshot.
     pub rows_recently_dead: u64,
     /// The number of row versions removed.
@@ -98,7 +98,7 @@ struct Vacuum<'a> {
     indexes: &'a [Arc<dyn AccessMethod>],
     horizon: Horizon,
     /// The buffer access strategy, which keeps a large table from evicting all other pages.
-    access: Access,
+    access_strategy: Access,
     /// The sorted TIDs of the dead rows that index entries still point to.
     dead_tids: Vec<Tid>,
     stats: VacuumStats,
@@ -131,9 +131,9 @@ impl Heap {
         let is_large = options
             .buffer_limit_pages
             .map_or(self.is_large_scan(stats.total_pages), |limit| stats.total_pages > limit);
-        let access = if is_large { Access::Once } else { Access::Normal };
+        let access_strategy = if is_large { Access::Once } else { Access::Normal };
         let mut vacuum =
-            Vacuum { heap: self, backend, indexes, horizon, access, dead_tids: Vec::new(), stats };
+            Vacuum { heap: self, backend, indexes, horizon, access_strategy, dead_tids: Vec::new(), stats };
         let mut fetched_to = 0;
         vacuum.report_progress(ProgressParam::VACUUM_HEAP_BLKS_TOTAL, stats.total_pages as usize);
         vacuum.report_progress(ProgressParam::VACUUM_MAX_DEAD_TUPLES, options.max_dead_rows);
@@ -244,7 +244,7 @@ impl Vacuum<'_> {
     fn prune_block(&mut self, block: BlockNo) -> PgResult<()> {
         let heap = self.heap;
         heap.pool().throttle()?;
-        let pin = heap.pin_with_access(block, self.access)?;
+        let pin = heap.pin_with_access(block, self.access_strategy)?;
         let map = if heap.is_overflow { None } else { Some(heap.pin_visibility_map(block)?) };
         let (mut mtr, page, plan, mut content) = loop {
             let mut mtr = heap.pool().begin_mtr(2, PRUNING_MTR_BYTES + 64)?;
@@ -273,7 +273,7 @@ impl Vacuum<'_> {
         heap.free_space.record(block, free_bytes_for_map(mtr.page(page)));
         mtr.commit();
         self.stats.pages_scanned += 1;
-        self.stats.rows_left += content.row_count;
+        self.stats.rows_remaining += content.row_count;
         self.stats.rows_recently_dead += content.recently_dead_count;
         self.dead_tids.extend(content.dead_slots.iter().map(|&slot| Tid::new(block, slot)));
         Ok(())
@@ -298,7 +298,7 @@ impl Vacuum<'_> {
                 blocks.push(block);
             }
         }
-        heap.read_ahead(blocks.iter().copied(), self.access);
+        heap.read_ahead(blocks.iter().copied(), self.access_strategy);
         Ok(blocks.get(most).copied().unwrap_or(self.stats.total_pages))
     }
 
@@ -322,11 +322,14 @@ impl Vacuum<'_> {
         self.report_progress(ProgressParam::VACUUM_INDEXES_TOTAL, self.indexes.len());
         let (horizon, progress) = (&self.horizon, &self.backend.progress);
         let lookup = DeadRows::new(&dead);
-        let done = WorkerCount(workers.0.min(large.saturating_sub(1))).map(self.indexes.iter(), |index| {
-            index
-                .vacuum(horizon, &mut |tid| lookup.contains(tid))
-                .inspect(|_| progress.add(ProgressParam::VACUUM_INDEXES_PROCESSED, 1))
-        })?;
+        let done = WorkerCount(workers.0.min(large.saturating_sub(1))).parallel_map(
+            self.indexes.iter(),
+            |index| {
+                index
+                    .vacuum(horizon, &mut |tid| lookup.contains(tid))
+                    .inspect(|_| progress.add(ProgressParam::VACUUM_INDEXES_PROCESSED, 1))
+            },
+        )?;
         self.report_progress(ProgressParam::VACUUM_INDEXES_TOTAL, 0);
         self.report_progress(ProgressParam::VACUUM_INDEXES_PROCESSED, 0);
         self.stats.index_entries_removed += done.iter().map(|done| done.entries_removed).sum::<u64>();
@@ -337,7 +340,7 @@ impl Vacuum<'_> {
         let (mut ahead, most) = (by_block().map(|rows| rows[0].block), self.heap.max_read_ahead_blocks());
         for (at, on_block) in by_block().enumerate() {
             if at.is_multiple_of(most) {
-                self.heap.read_ahead(ahead.by_ref().take(most), self.access);
+                self.heap.read_ahead(ahead.by_ref().take(most), self.access_strategy);
             }
             self.backend.check_for_interrupts()?;
             let slots: Vec<u16> = on_block.iter().map(|tid| tid.slot).collect();

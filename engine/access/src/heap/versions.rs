@@ -19,7 +19,7 @@ use crate::tuple::{Tid, TupleRef, mask};
 
 /// A row version that is or may become visible to some snapshot.
 #[derive(Clone, Copy, Debug)]
-struct Version {
+struct VersionSlot {
     slot: u16,
     /// Whether the version has been neither deleted nor updated.
     is_live: bool,
@@ -34,13 +34,13 @@ pub struct RowWithVersions<'a> {
     pub versions: &'a [Vec<u8>],
     /// Whether the newest version is live, and therefore subject to uniqueness checks.
     pub is_live: bool,
-    slots: &'a [Version],
+    version_slots: &'a [VersionSlot],
 }
 
 impl RowWithVersions<'_> {
     /// Returns the TID of the version at this index in `versions`.
     pub fn version_tid(&self, version: usize) -> Tid {
-        Tid::new(self.root.block, self.slots[version].slot)
+        Tid::new(self.root.block, self.version_slots[version].slot)
     }
 }
 
@@ -57,7 +57,7 @@ pub struct RowVersionScan<'a> {
     /// The next one-based slot of the page to examine.
     next_slot: u16,
     versions: Vec<Vec<u8>>,
-    slots: Vec<Version>,
+    version_slots: Vec<VersionSlot>,
     filter: VersionFilter,
 }
 
@@ -86,7 +86,7 @@ impl<'a> RowVersionScan<'a> {
             page,
             next_slot,
             versions,
-            slots: Vec::new(),
+            version_slots: Vec::new(),
             filter,
         }
     }
@@ -131,13 +131,13 @@ impl<'a> RowVersionScan<'a> {
             }
             let root = self.next_slot;
             self.next_slot += 1;
-            if let Some(is_live) = self.read_row(root)? {
+            if let Some(is_live) = self.read_chain_versions(root)? {
                 let root = Tid::new(self.current_block - 1, root);
                 return Ok(Some(RowWithVersions {
                     root,
                     versions: &self.versions,
                     is_live,
-                    slots: &self.slots,
+                    version_slots: &self.version_slots,
                 }));
             }
         }
@@ -152,12 +152,12 @@ impl<'a> RowVersionScan<'a> {
         if self.next_slot == u16::MAX || self.current_block != root.block + 1 {
             self.load_block(root.block, Access::Normal)?;
         }
-        let live = self.read_row(root.slot)?;
+        let live = self.read_chain_versions(root.slot)?;
         Ok(live.map(|is_live| RowWithVersions {
             root,
             versions: &self.versions,
             is_live,
-            slots: &self.slots,
+            version_slots: &self.version_slots,
         }))
     }
 
@@ -170,7 +170,7 @@ impl<'a> RowVersionScan<'a> {
 
     /// Reads the possibly visible versions of a HOT chain, and returns whether the newest is live. Returns `None` if
     /// there are none, or if no chain starts in this slot.
-    fn read_row(&mut self, root: u16) -> PgResult<Option<bool>> {
+    fn read_chain_versions(&mut self, root: u16) -> PgResult<Option<bool>> {
         let is_root = match item(&self.page, root) {
             Item::Tuple(tuple) => !tuple.has_flag(mask::HEAP_ONLY),
             Item::Redirect(_) => true,
@@ -192,8 +192,8 @@ impl<'a> RowVersionScan<'a> {
             tuple.bytes().clone_into(bytes);
             self.heap.detoast_row(bytes)?;
         }
-        self.slots = found;
-        Ok(self.slots.last().map(|newest| newest.is_live))
+        self.version_slots = found;
+        Ok(self.version_slots.last().map(|newest| newest.is_live))
     }
 }
 
@@ -204,18 +204,18 @@ fn versions_up_to_snapshot(
     root: u16,
     snapshot: &Snapshot,
     horizon: Option<&Horizon>,
-) -> Result<Vec<Version>, StatusPageMissing> {
+) -> Result<Vec<VersionSlot>, StatusPageMissing> {
     let (mut found, mut cache) = (Vec::new(), VisibilityCache::default());
     for (slot, tuple) in HotChain::new(page, root) {
         if snapshot.is_visible(&tuple.mvcc_header(), &mut cache)? {
-            found.push(Version { slot, is_live: true });
+            found.push(VersionSlot { slot, is_live: true });
             break;
         }
         if let Some(horizon) = horizon
             && snapshot.xid_visibility(tuple.xmin())? == XidVisibility::Committed
             && !is_dead(tuple, horizon)?
         {
-            found.push(Version { slot, is_live: false });
+            found.push(VersionSlot { slot, is_live: false });
         }
     }
     Ok(found)
@@ -227,11 +227,11 @@ fn possibly_visible_versions(
     root: u16,
     txn: &Txn,
     horizon: &Horizon,
-) -> Result<Vec<Version>, StatusPageMissing> {
+) -> Result<Vec<VersionSlot>, StatusPageMissing> {
     let mut found = Vec::with_capacity(1);
     for (slot, tuple) in HotChain::new(page, root) {
         if !is_dead(tuple, horizon)? && !is_xmin_aborted(tuple, txn)? {
-            found.push(Version { slot, is_live: is_live(tuple, txn)? });
+            found.push(VersionSlot { slot, is_live: is_live(tuple, txn)? });
         }
     }
     Ok(found)

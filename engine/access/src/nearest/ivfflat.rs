@@ -55,7 +55,7 @@ impl VectorIndex {
         })
     }
 
-    pub(super) fn add_to_list(&mut self, bytes: &[u8], row: Tid) -> PgResult<()> {
+    pub(super) fn add_to_nearest_list(&mut self, bytes: &[u8], row: Tid) -> PgResult<()> {
         let list = self.nearest_lists(bytes, 1)?.pop().unwrap_or(UNASSIGNED_LIST);
         self.write_vector(
             &[&list_key(LIST_MEMBER_KEY_TAG, list)[..], &row.block.to_be_bytes(), &row.slot.to_be_bytes()]
@@ -67,7 +67,7 @@ impl VectorIndex {
 
     /// Adds the rows of the `probes` IVFFlat lists nearest to `query` to `round`. Returns true if the index has fewer
     /// lists than `probes`.
-    pub(super) fn search_lists(
+    pub(super) fn scan_nearest_lists(
         &mut self,
         query: &[u8],
         probes: usize,

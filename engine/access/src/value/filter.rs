@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use redoubt_page::filter::{Comparison, LENGTH_PREFIXED, UNUSED_TAG};
+use redoubt_page::filter::{Comparison, LENGTH_PREFIXED_MARKER, UNUSED_TAG};
 
 use super::*;
 
@@ -14,7 +14,9 @@ pub(crate) fn lengths_by_tag() -> [u8; 256] {
         value[0] = tag as u8;
         ValueReader::new(&value).next_stored_bytes().map_or(UNUSED_TAG, |raw| raw.len() as u8 - 1)
     };
-    std::array::from_fn(|tag| if length(tag, 0) == length(tag, 1) { length(tag, 0) } else { LENGTH_PREFIXED })
+    std::array::from_fn(|tag| {
+        if length(tag, 0) == length(tag, 1) { length(tag, 0) } else { LENGTH_PREFIXED_MARKER }
+    })
 }
 
 /// Returns the range of type tags of the stored values that a value with this tag can be compared with, and the

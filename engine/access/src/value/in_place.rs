@@ -79,7 +79,7 @@ impl<'a> ValueReader<'a> {
         match self.rest {
             [tag @ TAG_SHORT_TEXT..=u8::MAX, rest @ ..] => {
                 self.rest = rest;
-                self.take(usize::from(tag - TAG_SHORT_TEXT)).map(Some)
+                self.take_bytes(usize::from(tag - TAG_SHORT_TEXT)).map(Some)
             }
             [TAG_TEXT, rest @ ..] => {
                 let mut copy = ValueReader::new(rest);
@@ -97,7 +97,7 @@ impl<'a> ValueReader<'a> {
     pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {
         let tag = self.read_byte()?;
         if tag >= TAG_SHORT_TEXT {
-            return decode_short_text_into(self.take(usize::from(tag - TAG_SHORT_TEXT))?, to);
+            return decode_short_text_into(self.take_bytes(usize::from(tag - TAG_SHORT_TEXT))?, to);
         }
         if let len @ ..=4 = tag.wrapping_sub(TAG_INT4) {
             overwrite!(to, Int4, self.read_signed(len)? as i32);
@@ -157,7 +157,7 @@ impl<'a> ValueReader<'a> {
                     (0, rest) => length_prefixed_size(rest)?,
                     (bytes, _) => usize::from(bytes),
                 };
-            self.take(bytes)?;
+            self.take_bytes(bytes)?;
         }
         Ok(())
     }

@@ -44,7 +44,7 @@ pub(crate) fn scan_entries(tree: &Arc<BTree>, range: KeyRange, direction: Direct
 
 fn check_against_model(tree: &Arc<BTree>, model: &BTreeSet<(Vec<u8>, Tid)>) {
     let model: Vec<_> = model.iter().cloned().collect();
-    assert_eq!(tree.check().unwrap(), model);
+    assert_eq!(tree.check_and_list_entries().unwrap(), model);
     assert_eq!(scan_entries(tree, KeyRange::all(), Direction::Forward), model);
     let mut backward = scan_entries(tree, KeyRange::all(), Direction::Backward);
     backward.reverse();
@@ -237,7 +237,7 @@ fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
     model.retain(|(_, tid)| !is_dead(*tid));
     let stats = vacuum(&engine, &tree, is_dead);
     assert_eq!(
-        (stats.entries_removed, stats.entries_left),
+        (stats.entries_removed, stats.entries_remaining),
         (before - model.len() as u64, model.len() as u64)
     );
     assert!(stats.pages_deleted > 50, "{stats:?}");
@@ -257,7 +257,7 @@ fn vacuum_removes_entries_and_empty_leaves_and_their_blocks_are_used_again() {
     assert!(tree.nblocks() <= blocks + 2, "{} after {blocks}", tree.nblocks());
     volume.assert_pool_matches(engine.pool());
     let all_gone = vacuum(&engine, &tree, |_| true);
-    assert_eq!(all_gone.entries_left, 0);
+    assert_eq!(all_gone.entries_remaining, 0);
     check_against_model(&tree, &BTreeSet::new());
 }
 
@@ -367,10 +367,10 @@ fn a_crash_anywhere_leaves_a_valid_tree() {
     let removed = volume.last_lsn();
     let is_dead = |tid: Tid| tid.block < 12;
     vacuum(&engine, &tree, is_dead);
-    for cpl in volume.cpls().into_iter().filter(|&cpl| cpl >= start).step_by(7) {
+    for cpl in volume.consistency_points().into_iter().filter(|&cpl| cpl >= start).step_by(7) {
         let crashed = Engine::open(Arc::new(volume.simulate_crash(cpl)), 64, 0).unwrap();
         let tree = crashed.btree(INDEX_NODE).unwrap();
-        let found: BTreeSet<_> = tree.check().unwrap().into_iter().collect();
+        let found: BTreeSet<_> = tree.check_and_list_entries().unwrap().into_iter().collect();
         for (lsn, key, tid) in &history {
             let entry = (key.clone(), *tid);
             if *lsn <= cpl.get() && !(cpl > removed && is_dead(*tid)) {

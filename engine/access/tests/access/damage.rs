@@ -76,7 +76,7 @@ fn build_two_level_tree(engine: &Engine) -> Arc<BTree> {
 fn a_search_ends_when_the_root_is_its_own_child() {
     let (engine, _volume) = Engine::in_memory().unwrap();
     let tree = build_two_level_tree(&engine);
-    let root = tree.page_stats().unwrap().root.0;
+    let root = tree.page_stats().unwrap().root_block_and_level.0;
     inject_corruption(&engine, Fork::Main, root, &patch_op(Slot(1), 0, &root.to_le_bytes()));
     for direction in [Direction::Forward, Direction::Backward] {
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::prefix(b"0000000"));
@@ -96,7 +96,7 @@ fn leaf_traversals_stop_at_a_corrupt_right_link() {
     for (target, words) in [(Some(2), "form a cycle"), (Some(1), "form a cycle"), (None, "not a leaf")] {
         let (engine, _volume) = Engine::in_memory().unwrap();
         let tree = build_two_level_tree(&engine);
-        let target = target.unwrap_or(tree.page_stats().unwrap().root.0);
+        let target = target.unwrap_or(tree.page_stats().unwrap().root_block_and_level.0);
         inject_corruption(&engine, Fork::Main, 2, &patch_op(Special, 0, &target.to_le_bytes()));
         let mut scan = BTreeScan::new(tree.clone(), KeyRange::all());
         // No row's liveness is checked, so any table will do.
@@ -156,7 +156,12 @@ fn corruption_in_a_btree_is_detected() {
         let tree = build_two_level_tree(&engine);
         let verify = || tree.verify(TreeCheckOptions { check_parents, check_root_descent }, &mut |_, _| ());
         verify().unwrap();
-        inject_corruption(&engine, Fork::Main, block.unwrap_or(tree.page_stats().unwrap().root.0), &op);
+        inject_corruption(
+            &engine,
+            Fork::Main,
+            block.unwrap_or(tree.page_stats().unwrap().root_block_and_level.0),
+            &op,
+        );
         let error = verify().expect_err(words);
         assert!(error.message().contains(words), "{words}: {}", error.message());
     }

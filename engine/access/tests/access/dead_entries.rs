@@ -122,7 +122,7 @@ fn scans_remove_scattered_entries_and_emptied_leaves() {
     t.delete(&rows[..4500]);
     t.delete(&Vec::from_iter(rows[4500..].iter().copied().step_by(2)));
     (0..5).for_each(|_| assert_eq!(t.count_with_new_snapshot(Direction::Forward), 250));
-    assert!(t.tree.check().unwrap().len() < 250 + 24);
+    assert!(t.tree.check_and_list_entries().unwrap().len() < 250 + 24);
     let mut scan = t.scan();
     assert!(scan.advance(Direction::Forward).unwrap());
     assert_eq!(scan.batch_generation(), 1);
@@ -140,11 +140,11 @@ fn a_scan_from_before_a_vacuum_removes_nothing() {
     // Recreate the state of the leaf when new rows reuse the TIDs just after the scan has found them unused.
     (0_i64..).zip(&rows).for_each(|(id, tid)| t.tree.insert(&id.to_be_bytes(), *tid, b"").unwrap());
     t.count_visible_rows(&mut scan, &snapshot, Direction::Forward);
-    assert_eq!(t.tree.check().unwrap().len(), 40);
+    assert_eq!(t.tree.check_and_list_entries().unwrap().len(), 40);
 }
 
 #[test]
-fn queues_stay_complete_during_concurrent_scans_and_vacuum() {
+fn queue_tables_lose_no_rows_during_concurrent_scans_and_vacuum() {
     let t = &IndexedTable::new();
     let queues = [(0, 0), (1 << 20, 400), (2 << 20, 150)]
         .map(|(first, step)| (first, step, t.insert_rows(first..first + 400)));
@@ -168,7 +168,7 @@ fn queues_stay_complete_during_concurrent_scans_and_vacuum() {
         }
     });
     t.vacuum(Some(true));
-    assert_eq!(t.tree.check().unwrap().len(), 1200);
+    assert_eq!(t.tree.check_and_list_entries().unwrap().len(), 1200);
 }
 
 #[test]

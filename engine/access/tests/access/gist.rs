@@ -104,7 +104,7 @@ impl Query {
 }
 
 fn check_against_model(tree: &Arc<Gist>, model: &BTreeSet<(Tid, Row)>, rng: &mut TestRng, range: u64) {
-    let mut entries = tree.check(&index_columns()).unwrap();
+    let mut entries = tree.check_and_list_entries(&index_columns()).unwrap();
     entries.sort_by_key(|(_, tid)| *tid);
     let expected: Vec<(Vec<u8>, Tid)> = model.iter().map(|(tid, row)| (key_for_row(*row), *tid)).collect();
     assert_eq!(entries, expected);
@@ -141,7 +141,7 @@ fn searches_find_what_was_inserted_and_not_removed() {
             let stats = vacuum(&engine, &tree, |tid| dead.contains(&tid));
             assert_eq!(stats.entries_removed, dead.len() as u64);
             model.retain(|(tid, _)| !dead.contains(tid));
-            assert_eq!(stats.entries_left, model.len() as u64);
+            assert_eq!(stats.entries_remaining, model.len() as u64);
             check_against_model(&tree, &model, &mut dice, range);
         }
         assert!(tree.height().unwrap() > 0);
@@ -270,11 +270,11 @@ fn a_crash_anywhere_leaves_a_valid_tree() {
     let removed = volume.last_lsn();
     let is_dead = |tid: Tid| tid.block < 10;
     vacuum(&engine, &tree, is_dead);
-    for cpl in volume.cpls().into_iter().filter(|&cpl| cpl >= start).step_by(11) {
+    for cpl in volume.consistency_points().into_iter().filter(|&cpl| cpl >= start).step_by(11) {
         let crashed = Engine::open(Arc::new(volume.simulate_crash(cpl)), 64, 0).unwrap();
         let tree = crashed.gist(INDEX_NODE).unwrap();
         let found: BTreeSet<Tid> =
-            tree.check(&index_columns()).unwrap().into_iter().map(|(_, tid)| tid).collect();
+            tree.check_and_list_entries(&index_columns()).unwrap().into_iter().map(|(_, tid)| tid).collect();
         let mut model = BTreeSet::new();
         for (lsn, tid, row) in &history {
             if found.contains(tid) {

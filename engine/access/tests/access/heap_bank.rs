@@ -202,7 +202,7 @@ fn the_total_never_changes() {
     volume.assert_pool_matches(engine.pool());
     assert!(engine.locks().list_locks().is_empty() && engine.txns().row_locks().is_empty());
 
-    let cpls = volume.cpls();
+    let cpls = volume.consistency_points();
     let after = cpls.partition_point(|&cpl| cpl < opened);
     for &cpl in cpls[after..].iter().step_by(307).chain(cpls.last()) {
         let engine = Engine::open(Arc::new(volume.simulate_crash(cpl)), 64, 0).unwrap();

@@ -152,7 +152,7 @@ fn threads_insert_and_a_crash_keeps_what_was_committed() {
     });
     volume.assert_pool_matches(engine.pool());
     let committed = committed.into_inner();
-    let cpls = volume.cpls();
+    let cpls = volume.consistency_points();
     for &cpl in cpls[10..].iter().step_by(211).chain(cpls.last()) {
         let engine = Engine::open(Arc::new(volume.simulate_crash(cpl)), 256, 0).unwrap();
         let heap = engine.heap(RelNode(20_000), TABLE_ID).unwrap();

@@ -147,7 +147,7 @@ fn an_often_updated_row_stays_on_its_page() {
 }
 
 #[test]
-fn a_few_rows_move_off_a_full_page_which_is_then_rarely_pruned() {
+fn updates_move_a_few_rows_off_a_full_page_so_it_is_rarely_pruned() {
     let (engine, volume, heap) = create_table();
     let txn = begin(&engine);
     let mut tids: Vec<Tid> =

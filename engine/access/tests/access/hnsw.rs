@@ -68,7 +68,7 @@ fn count_missed(tree: &Arc<BTree>, points: Range<u32>) -> usize {
     points.filter(|point| search(tree, *point, 12).next().map(|row| row.block) != Some(*point)).count()
 }
 
-fn vacuum(engine: &Engine, tree: &Arc<BTree>, below: u32) -> usize {
+fn vacuum_points_below(engine: &Engine, tree: &Arc<BTree>, below: u32) -> usize {
     tree.vacuum(&engine.txns().horizon(), &mut |row| row.block < below && row.slot == 1).unwrap();
     open(tree).remove_unused_nodes().unwrap()
 }
@@ -78,7 +78,7 @@ fn any_number_of_workers_writes_the_same_graph_once() {
     let [alone, shared] = [0, 3].map(|workers| {
         let (engine, volume) = Engine::in_memory().unwrap();
         assert_eq!(count_missed(&build(&engine, 1200, workers), 0..150), 0);
-        assert!(volume.cpls().len() < 120);
+        assert!(volume.consistency_points().len() < 120);
         volume.log_bytes()
     });
     assert_eq!(alone, shared);
@@ -89,7 +89,7 @@ fn the_space_of_removed_nodes_is_reused() {
     let (engine, _volume) = Engine::in_memory().unwrap();
     let tree = build(&engine, 200, 0);
     let blocks = [1, 2, 3, 4, 5].map(|round| {
-        assert!(vacuum(&engine, &tree, round * 170) >= 169);
+        assert!(vacuum_points_below(&engine, &tree, round * 170) >= 169);
         insert(&tree, round * 170 + 30..round * 170 + 200, 1);
         tree.nblocks()
     });
@@ -108,12 +108,12 @@ fn insertions_searches_and_vacuum_run_together() {
         }
         scope.spawn(|| count_missed(tree, 0..200));
         for below in [120, 200, 250] {
-            vacuum(&engine, tree, below);
+            vacuum_points_below(&engine, tree, below);
         }
     });
     assert_eq!(search(tree, 0, 1000).count(), 500);
     assert!(count_missed(tree, 100..450) < 18);
-    tree.check().unwrap();
+    tree.check_and_list_entries().unwrap();
 }
 
 #[test]
@@ -121,12 +121,12 @@ fn a_crash_during_vacuum_leaves_a_usable_graph() {
     let (engine, volume) = Engine::in_memory().unwrap();
     let tree = build(&engine, 80, 0);
     let built = volume.last_lsn();
-    vacuum(&engine, &tree, 50);
-    for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > built).step_by(37) {
+    vacuum_points_below(&engine, &tree, 50);
+    for cpl in volume.consistency_points().into_iter().filter(|cpl| *cpl > built).step_by(37) {
         let engine = Engine::open(Arc::new(volume.simulate_crash(cpl)), 64, 0).unwrap();
         let tree = engine.btree(INDEX_NODE).unwrap();
         insert(&tree, 30..50, 2);
-        vacuum(&engine, &tree, 50);
+        vacuum_points_below(&engine, &tree, 50);
         assert_eq!((count_missed(&tree, 30..80), search(&tree, 0, 1000).count()), (0, 50), "at {cpl}");
     }
 }

@@ -54,17 +54,17 @@ fn scans_agree_with_a_model() {
         }
         assert!(scan.next(Direction::Forward).unwrap().is_none());
         let stats = vacuum(&engine, &tree, |place| place.slot % 2 == 0);
-        assert_eq!((stats.entries_left, stats.entries_removed), (120, 120));
+        assert_eq!((stats.entries_remaining, stats.entries_removed), (120, 120));
         model.retain(|(_, place)| place.slot % 2 == 1);
-        tree.check().unwrap();
+        tree.check_and_list_entries().unwrap();
     }
     vacuum(&engine, &tree, |_| true);
-    assert!(tree.check().unwrap().is_empty());
+    assert!(tree.check_and_list_entries().unwrap().is_empty());
     volume.assert_pool_matches(engine.pool());
 }
 
 #[test]
-fn the_longest_bounds_leave_the_height_logarithmic() {
+fn the_longest_separator_keys_keep_the_height_logarithmic() {
     for (length, step) in
         [MAX_ENTRY_BYTES - 6, 5000].into_iter().flat_map(|length| [1, 255, 77].map(|step| (length, step)))
     {
@@ -73,6 +73,6 @@ fn the_longest_bounds_leave_the_height_logarithmic() {
             tree.insert(&vec![b'k'; length], tid(n * step % 256), &[]).unwrap();
             assert!(tree.height() <= 12, "{n} keys of {length} bytes in steps of {step}");
         }
-        tree.check().unwrap();
+        tree.check_and_list_entries().unwrap();
     }
 }

@@ -85,7 +85,8 @@ fn values_of_every_length_come_back() {
     assert!(heap.nblocks() < 8, "long values are elsewhere");
     volume.assert_pool_matches(engine.pool());
     let reopened =
-        Engine::open(Arc::new(volume.simulate_crash(*volume.cpls().last().unwrap())), 64, 0).unwrap();
+        Engine::open(Arc::new(volume.simulate_crash(*volume.consistency_points().last().unwrap())), 64, 0)
+            .unwrap();
     let heap = reopened.heap(HEAP_NODE, TABLE_ID).unwrap();
     assert_eq!(scan_notes(&heap, begin(&reopened).statement_snapshot().unwrap()), twice);
 }
@@ -139,7 +140,7 @@ fn versions_share_unchanged_toast_values() {
 }
 
 #[test]
-fn failed_transactions_leave_values_alone() {
+fn failed_transactions_leave_toast_values_intact() {
     let (engine, _, heap) = create_table();
     let (long, other) = (generate_text(1, 30_000), generate_text(2, 30_000));
     let txn = begin(&engine);

@@ -99,10 +99,10 @@ fn lists_agree_with_a_model() {
             model.retain(|(_, tid), _| !is_dead(*tid));
             let done = tree.vacuum(&engine.txns().horizon(), &mut is_dead).unwrap();
             assert_eq!(
-                [done.entries_removed, done.entries_left],
+                [done.entries_removed, done.entries_remaining],
                 [before - model.len(), model.len()].map(|n| n as u64)
             );
-            assert!(tree.check().unwrap().iter().eq(model.keys()), "seed {seed}");
+            assert!(tree.check_and_list_entries().unwrap().iter().eq(model.keys()), "seed {seed}");
         }
         let reopened = Engine::open(Arc::new(volume.simulate_crash(volume.vdl())), 64, 0).unwrap();
         check_range(&reopened.btree(INDEX_NODE).unwrap(), KeyRange::all(), &Vec::from_iter(model), &mut dice);
@@ -140,6 +140,9 @@ fn scans_miss_and_repeat_nothing_while_lists_change() {
             tree.vacuum(&engine.txns().horizon(), &mut |tid| tid.slot == 1).unwrap();
         }
     });
-    assert_eq!(tree.check().unwrap().iter().filter(|(_, tid)| tid.slot != 1).count(), 12_000);
+    assert_eq!(
+        tree.check_and_list_entries().unwrap().iter().filter(|(_, tid)| tid.slot != 1).count(),
+        12_000
+    );
     volume.assert_pool_matches(engine.pool());
 }

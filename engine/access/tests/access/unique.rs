@@ -134,7 +134,7 @@ fn many_dead_versions_of_one_key() {
         txn.commit().unwrap();
     }
     assert!(index.nblocks() > 4);
-    assert_eq!(index.check().unwrap().len(), 1240);
+    assert_eq!(index.check_and_list_entries().unwrap().len(), 1240);
     volume.assert_pool_matches(engine.pool());
 }
 
@@ -184,7 +184,7 @@ fn races_leave_one_row_per_key() {
         running.store(false, Ordering::SeqCst);
         ended.into_iter().for_each(|result| result.unwrap());
     });
-    index.check().unwrap();
+    index.check_and_list_entries().unwrap();
     volume.assert_pool_matches(engine.pool());
 
     /// Inserts, updates or deletes a few rows. Returns false if another transaction took one of the keys first.

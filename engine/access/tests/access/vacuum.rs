@@ -143,7 +143,7 @@ fn the_space_of_removed_rows_is_reused() {
     txn.commit().unwrap();
     let blocks = table.heap.nblocks();
     let stats = table.vacuum();
-    assert_eq!((stats.rows_left, stats.rows_removed, stats.pages_scanned), (3000, 0, blocks));
+    assert_eq!((stats.rows_remaining, stats.rows_removed, stats.pages_scanned), (3000, 0, blocks));
     assert_eq!(table.heap.all_visible_blocks().unwrap(), blocks);
     assert_eq!(table.vacuum().pages_scanned, 0, "nothing has changed since");
 
@@ -158,11 +158,11 @@ fn the_space_of_removed_rows_is_reused() {
     txn.commit().unwrap();
     assert_eq!(table.heap.all_visible_blocks().unwrap(), 0);
     let stats = table.vacuum();
-    assert_eq!((stats.rows_left, stats.rows_recently_dead, stats.rows_removed), (3000, 2250, 0));
+    assert_eq!((stats.rows_remaining, stats.rows_recently_dead, stats.rows_removed), (3000, 2250, 0));
     table.check_indexes_match_heap(&held);
     drop(held);
     let stats = table.vacuum();
-    assert_eq!((stats.rows_left, stats.rows_removed, stats.index_entries_removed), (750, 2250, 4500));
+    assert_eq!((stats.rows_remaining, stats.rows_removed, stats.index_entries_removed), (750, 2250, 4500));
     assert!(stats.index_passes > 10, "the list of dead rows is kept short");
     let txn = begin(&table.engine);
     table.check_indexes_match_heap(&txn.statement_snapshot().unwrap());
@@ -215,7 +215,7 @@ fn a_table_without_indexes_needs_one_pass() {
     }
     txn.commit().unwrap();
     let stats = heap.vacuum(&engine.txns().connect(1), &[], VacuumOptions::default()).unwrap();
-    assert_eq!((stats.rows_left, stats.rows_removed, stats.index_passes), (0, 500, 0));
+    assert_eq!((stats.rows_remaining, stats.rows_removed, stats.index_passes), (0, 500, 0));
     assert_eq!(stats.empty_tail_pages, heap.nblocks());
     volume.assert_pool_matches(engine.pool());
 }
@@ -243,7 +243,7 @@ fn free_space_is_known_to_the_next_writer() {
 }
 
 fn last_cpl(volume: &MemVolume) -> redoubt_buffer::Lsn {
-    *volume.cpls().last().unwrap()
+    *volume.consistency_points().last().unwrap()
 }
 
 #[test]
@@ -300,17 +300,17 @@ fn vacuum_runs_concurrently_with_readers_and_writers() {
         ended.into_iter().for_each(|result| result.unwrap());
     });
     table.vacuum();
-    table.id_index.check().unwrap();
+    table.id_index.check_and_list_entries().unwrap();
     volume.assert_pool_matches(table.engine.pool());
     let end = begin(&table.engine).statement_snapshot().unwrap();
     table.check_indexes_match_heap(&end);
-    for cpl in volume.cpls().into_iter().filter(|&cpl| cpl > start).step_by(461) {
+    for cpl in volume.consistency_points().into_iter().filter(|&cpl| cpl > start).step_by(461) {
         let table = Table::open(Engine::open(Arc::new(volume.simulate_crash(cpl)), 256, 0).unwrap());
         table.check_indexes_match_heap(&begin(&table.engine).statement_snapshot().unwrap());
         table.vacuum();
         table.check_indexes_match_heap(&begin(&table.engine).statement_snapshot().unwrap());
-        let indexed = table.id_index.check().unwrap().len();
-        assert_eq!(indexed, table.amount_index.check().unwrap().len());
+        let indexed = table.id_index.check_and_list_entries().unwrap().len();
+        assert_eq!(indexed, table.amount_index.check_and_list_entries().unwrap().len());
     }
 
     fn modify_random_rows(txn: &Txn, table: &Table, rng: &mut TestRng) -> PgResult<bool> {

@@ -20,7 +20,7 @@ const C_LANGUAGE: Oid = 13;
 
 /// Whether a user-defined function has a parameter of type `unknown`. Earlier releases let any role create such a
 /// function, which could intercept calls meant for a built-in function.
-fn declares_unknown_argument(proc: &PgProc) -> bool {
+fn has_unknown_typed_parameter(proc: &PgProc) -> bool {
     (proc.prokind == 'a' || ![INTERNAL_LANGUAGE, C_LANGUAGE].contains(&proc.prolang))
         && proc.proargtypes.contains(&types::UNKNOWN)
 }
@@ -107,7 +107,7 @@ impl Analyzer<'_> {
         let found = self.find_function(&call.name, &actual, &names, call.variadic)?;
         match found {
             FunctionLookup::Function(candidate) if !candidate.function_or_operator.is_ambiguous => {
-                self.finish_call(call, candidate, args, positions)
+                self.build_resolved_call(call, candidate, args, positions)
             }
             FunctionLookup::Cast(target) => {
                 let arg = args.pop().expect("a cast has one argument");
@@ -159,7 +159,7 @@ impl Analyzer<'_> {
         (call.name.parts, call.sql_syntax) = (vec![name.clone()], false);
         match self.find_function(&call.name, &[arg.ty().type_oid], &[None], false)? {
             FunctionLookup::Function(found) => {
-                self.finish_call(&call, found, vec![arg], vec![name.pos]).map(Some)
+                self.build_resolved_call(&call, found, vec![arg], vec![name.pos]).map(Some)
             }
             _ => Ok(None),
         }
@@ -303,7 +303,7 @@ impl Analyzer<'_> {
                 continue;
             }
             for proc in
-                procs.iter().filter(|proc| proc.pronamespace == schema && !declares_unknown_argument(proc))
+                procs.iter().filter(|proc| proc.pronamespace == schema && !has_unknown_typed_parameter(proc))
             {
                 let Some(candidate) = match_arguments(proc, actual.len(), names, variadic) else { continue };
                 // Among candidates with the same declared types, the one earlier in the path or without VARIADIC wins.
@@ -329,7 +329,7 @@ impl Analyzer<'_> {
         Ok(found)
     }
 
-    fn finish_call(
+    fn build_resolved_call(
         &mut self,
         call: &ast::FuncCall,
         found: Candidate<FunctionMatch>,

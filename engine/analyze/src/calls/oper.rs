@@ -147,7 +147,7 @@ impl Analyzer<'_> {
     /// USING and row comparisons. It differs from [`Analyzer::make_op`] only when the search path is just `pg_catalog`,
     /// as during the restore of a dump. The operator for an extension's type is then looked up in that type's schema.
     /// Without that lookup, `citext` would be compared as `text`, for example.
-    pub(crate) fn make_implied_op(
+    pub(crate) fn make_implicit_operator_call(
         &mut self,
         name: &OpName,
         left: Expr,

@@ -280,8 +280,8 @@ impl Analyzer<'_> {
     /// Analyzes GROUPING(...). Its arguments are matched against GROUP BY later, once that is analyzed
     /// (`transformGroupingFunc`).
     pub(crate) fn transform_grouping_func(&mut self, args: &[ast::Expr], position: usize) -> PgResult<Expr> {
-        const MAX_ARGS: usize = 31;
-        if args.len() > MAX_ARGS {
+        const MAX_GROUPING_ARGS: usize = 31;
+        if args.len() > MAX_GROUPING_ARGS {
             let message = "GROUPING must have fewer than 32 arguments";
             return Err(PgError::new(code::TOO_MANY_ARGUMENTS, message).at(Some(position)));
         }

@@ -76,7 +76,7 @@ impl Analyzer<'_> {
             set: Vec::new(),
             do_update: raw.update.is_some(),
             where_clause: None,
-            excluded_rt: excluded.as_ref().map(|item| item.rt),
+            excluded_rt: excluded.as_ref().map(|item| item.rt_index),
         };
         if let (Some(update), Some(excluded)) = (&raw.update, excluded) {
             self.current_level().scope.items.push(excluded);
@@ -105,7 +105,7 @@ impl Analyzer<'_> {
             relation.desc.attrs.iter().map(|a| if a.dropped { "".into() } else { a.name.clone() }).collect();
         let mut item =
             self.add_range_table_entry(RteKind::Excluded, &"excluded".into(), names, columns, None)?;
-        self.current_level().rtable[item.rt].in_from_clause = false;
+        self.current_level().rtable[item.rt_index].in_from_clause = false;
         item.row_type = relation.class.reltype;
         Ok(item)
     }
@@ -126,7 +126,7 @@ impl Analyzer<'_> {
         };
         // A conflict reveals that the row exists, so SELECT privilege on the key columns is required.
         for attno in constraint.conkey.clone().unwrap_or_default() {
-            self.mark_selected(0, rt, attno);
+            self.mark_column_read(0, rt, attno);
         }
         let index =
             if constraint.conindid == 0 { None } else { self.catalog.index_by_oid(constraint.conindid)? };
@@ -355,7 +355,7 @@ fn conjuncts(expr: &Expr) -> Vec<&Expr> {
 /// Whether both conditions compare the same expression with an integer, and the range allowed by the first lies within
 /// that of the second.
 fn implies_by_range(given: &Expr, required: &Expr) -> bool {
-    fn allowed_range(condition: &Expr) -> Option<(&Expr, i64, i64)> {
+    fn allowed_integer_range(condition: &Expr) -> Option<(&Expr, i64, i64)> {
         let Expr::Call(call) = condition else { return None };
         let (
             [value, Expr::Const { value: Datum::Int4(bound), .. }],
@@ -376,8 +376,8 @@ fn implies_by_range(given: &Expr, required: &Expr) -> bool {
         };
         Some((value, least, most))
     }
-    allowed_range(given)
-        .zip(allowed_range(required))
+    allowed_integer_range(given)
+        .zip(allowed_integer_range(required))
         .is_some_and(|(a, b)| equal::exprs_equal(a.0, b.0) && a.1 >= b.1 && a.2 <= b.2)
 }
 

@@ -39,7 +39,7 @@ enum CteLookup {
     Current,
     /// A CTE that comes later in the WITH RECURSIVE clause and is not analyzed yet. Holds its index among the
     /// unanalyzed CTEs.
-    Pending(usize),
+    NotYetAnalyzed(usize),
     /// A CTE that is still being analyzed and references the current one, so the two are mutually recursive. Holds its
     /// source position.
     MutuallyRecursive(usize),
@@ -94,7 +94,7 @@ impl Analyzer<'_> {
     fn analyze_cte(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Cte> {
         let mut references = 0;
         let mut expected = None;
-        let deepest = std::mem::replace(&mut self.depth.deepest, self.depth.current);
+        let deepest = std::mem::replace(&mut self.depth.max_reached, self.depth.current);
         let query = if recursive {
             let added_columns = self.search_cycle_columns(cte)?;
             self.current_level().scope.recursive_ctes.push(RecursiveCteState {
@@ -116,9 +116,9 @@ impl Analyzer<'_> {
         } else {
             self.analyze_cte_body(cte, false)?
         };
-        let levels = self.depth.deepest - self.depth.current;
+        let levels = self.depth.max_reached - self.depth.current;
         self.current_level().cte_depths.push(levels);
-        self.depth.deepest = self.depth.deepest.max(deepest);
+        self.depth.max_reached = self.depth.max_reached.max(deepest);
         let is_recursive = references > 0;
         if query.command != CommandType::Select && !self.is_top_level() {
             let message = "WITH clause containing a data-modifying statement must be at the top level";
@@ -244,7 +244,7 @@ impl Analyzer<'_> {
                     .at(Some(position)));
             }
             if before.collation != after.collation
-                && !self.is_default_with_same_order(before.collation, after.collation)?
+                && !self.is_equivalent_to_default_collation(before.collation, after.collation)?
             {
                 let message = format!(
                     "recursive query \"{}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
@@ -263,7 +263,7 @@ impl Analyzer<'_> {
 
     /// Whether `before` is the default collation and `after` has the same sort order. A recursive term is allowed to
     /// change a column's collation in this way, because views created by Redoubt's first release depend on that.
-    fn is_default_with_same_order(&self, before: u32, after: u32) -> PgResult<bool> {
+    fn is_equivalent_to_default_collation(&self, before: u32, after: u32) -> PgResult<bool> {
         use redoubt_functions::collation::{DEFAULT_OID, ordering_collator};
         Ok(before == DEFAULT_OID
             && ordering_collator(self.env, before)? == ordering_collator(self.env, after)?)
@@ -282,7 +282,7 @@ impl Analyzer<'_> {
             }
             let pending = level.scope.pending_ctes.iter().position(|cte| &*cte.name.name == name);
             if let Some(pending) = pending {
-                return Some((up, CteLookup::Pending(pending)));
+                return Some((up, CteLookup::NotYetAnalyzed(pending)));
             }
             if let Some((last, others)) = level.scope.recursive_ctes.split_last() {
                 if &*last.name == name {
@@ -316,7 +316,7 @@ impl Analyzer<'_> {
                 cte.references += 1;
                 (index, cte.column_names.clone(), cte.columns.clone(), false)
             }
-            CteLookup::Pending(index) => {
+            CteLookup::NotYetAnalyzed(index) => {
                 // Analyze the CTE at its own level, from which inner levels are not visible.
                 let inner = self.levels.split_off(at + 1);
                 let result = self.analyze_pending_cte(index);
@@ -337,7 +337,7 @@ impl Analyzer<'_> {
             RteKind::Cte { name: name.name.clone(), levels_up: up, index, self_reference, outer: Vec::new() };
         let item = self.add_range_table_entry(kind, &name.name, names, columns, alias)?;
         if self_reference {
-            self.reserve_search_cycle_columns(item.rt);
+            self.reserve_search_cycle_columns(item.rt_index);
         }
         Ok(Some(item))
     }

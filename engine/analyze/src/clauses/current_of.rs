@@ -16,7 +16,7 @@ const TABLEOID_ATTNO: i16 = -6;
 impl Call {
     /// Whether this is a call of the internal `cursor_row` function, which returns the TID of a cursor's current row
     /// for WHERE CURRENT OF. The function has no OID, so it is identified by name.
-    pub fn is_cursor_row(&self) -> bool {
+    pub fn is_cursor_row_call(&self) -> bool {
         self.proc_oid == 0 && &*self.name == "cursor_row"
     }
 }
@@ -26,7 +26,7 @@ impl Expr {
     pub fn as_current_of_call(&self) -> Option<&Call> {
         let Expr::Call(equality) = self else { return None };
         match equality.args.get(1)? {
-            Expr::Call(call) if call.is_cursor_row() => Some(call),
+            Expr::Call(call) if call.is_cursor_row_call() => Some(call),
             _ => None,
         }
     }

@@ -20,7 +20,7 @@ pub(crate) struct AnalyzedFromItem {
 impl AnalyzedFromItem {
     pub fn from_namespace_item(item: NamespaceItem) -> AnalyzedFromItem {
         AnalyzedFromItem {
-            item: FromItem::Rte(item.rt),
+            item: FromItem::Rte(item.rt_index),
             namespace: vec![item.clone()],
             top_namespace_item: item,
         }
@@ -82,7 +82,7 @@ impl Analyzer<'_> {
             return self.expand_view_in_from(&relation, alias);
         }
         let item = self.add_relation(&relation, alias, Perms::SELECT)?;
-        self.current_level().rtable[item.rt].only = !name.inherit;
+        self.current_level().rtable[item.rt_index].only = !name.inherit;
         Ok(item)
     }
 
@@ -92,14 +92,15 @@ impl Analyzer<'_> {
         query: &ast::Query,
         alias: Option<&ast::Alias>,
     ) -> PgResult<NamespaceItem> {
-        let query =
-            self.with_lateral(lateral, ParseExprKind::FromSubselect, |a| a.analyze_subquery(query, true))?;
+        let query = self.with_lateral_visibility(lateral, ParseExprKind::FromSubselect, |a| {
+            a.analyze_subquery(query, true)
+        })?;
         let item = self.add_subquery(query, &"unnamed_subquery".into(), alias, lateral)?;
         Ok(NamespaceItem { rel_visible: alias.is_some(), ..item })
     }
 
     /// Runs `f` to analyze a FROM item. The items to its left are visible only if `lateral` is set.
-    pub(crate) fn with_lateral<T>(
+    pub(crate) fn with_lateral_visibility<T>(
         &mut self,
         lateral: bool,
         expr_kind: ParseExprKind,

@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// The result columns of a function in FROM.
 struct FunctionColumns {
     names: Vec<Arc<str>>,
-    columns: Vec<ColumnType>,
+    column_types: Vec<ColumnType>,
     /// The type of the function's whole result row: a composite type, RECORD, or 0 if the function returns a scalar.
     row_type: Oid,
 }
@@ -64,7 +64,7 @@ impl Analyzer<'_> {
         let mut row_type = types::RECORD;
         let mut first_name: Option<Arc<str>> = None;
         for (call, definitions) in &calls {
-            let value = self.with_lateral(true, ParseExprKind::FromFunction, |a| {
+            let value = self.with_lateral_visibility(true, ParseExprKind::FromFunction, |a| {
                 a.transform_expr(call, ParseExprKind::FromFunction)
             })?;
             let value = self.resolve_unknown_to_text(value, Some(call.location()))?;
@@ -81,12 +81,12 @@ impl Analyzer<'_> {
                 let count =
                     (0..yielded.names.len()).take_while(|index| star_includes_column(&value, *index)).count();
                 yielded.names.truncate(count);
-                yielded.columns.truncate(count);
+                yielded.column_types.truncate(count);
             }
             first_name.get_or_insert(name);
-            functions.push(RangeFunction { call: value, columns: yielded.columns.clone() });
+            functions.push(RangeFunction { call: value, columns: yielded.column_types.clone() });
             names.extend(yielded.names);
-            columns.extend(yielded.columns);
+            columns.extend(yielded.column_types);
         }
         if raw.ordinality {
             names.push("ordinality".into());
@@ -98,7 +98,7 @@ impl Analyzer<'_> {
         let kind = RteKind::Function { functions, with_ordinality: raw.ordinality };
         let mut item = self.add_range_table_entry(kind, &name, names, columns, raw.alias.as_ref())?;
         item.row_type = row_type;
-        self.current_level().rtable[item.rt].lateral = lateral;
+        self.current_level().rtable[item.rt_index].lateral = lateral;
         Ok(item)
     }
 
@@ -149,11 +149,11 @@ impl Analyzer<'_> {
             }
             _ => None,
         };
-        if let Some((names, columns)) = outputs {
+        if let Some((names, column_types)) = outputs {
             if !definitions.is_empty() {
                 return refuse("a column definition list is redundant for a function with OUT parameters");
             }
-            return Ok(FunctionColumns { names, columns, row_type: types::RECORD });
+            return Ok(FunctionColumns { names, column_types, row_type: types::RECORD });
         }
         if ty.type_oid == types::RECORD {
             if definitions.is_empty() {
@@ -175,7 +175,7 @@ impl Analyzer<'_> {
                 .iter()
                 .map(|a| ColumnType { type_oid: a.type_oid, typmod: a.typmod, collation: a.collation })
                 .collect();
-            return Ok(FunctionColumns { names, columns, row_type: ty.type_oid });
+            return Ok(FunctionColumns { names, column_types: columns, row_type: ty.type_oid });
         }
         if !definitions.is_empty() {
             return refuse("a column definition list is only allowed for functions returning \"record\"");
@@ -189,7 +189,7 @@ impl Analyzer<'_> {
         }
         // A single named output parameter gives its name to the column.
         let name = proc.as_deref().and_then(output_parameter_name).unwrap_or_else(|| column.clone());
-        Ok(FunctionColumns { names: vec![name], columns: vec![ty], row_type: 0 })
+        Ok(FunctionColumns { names: vec![name], column_types: vec![ty], row_type: 0 })
     }
 
     /// The columns of a function with several output parameters.
@@ -220,7 +220,7 @@ impl Analyzer<'_> {
         &mut self,
         definitions: &[ast::ColumnDefinition],
     ) -> PgResult<FunctionColumns> {
-        let (mut names, mut columns): (Vec<Arc<str>>, Vec<ColumnType>) = Default::default();
+        let (mut names, mut column_types): (Vec<Arc<str>>, Vec<ColumnType>) = Default::default();
         for definition in definitions {
             let name = &definition.name.name;
             if names.contains(name) {
@@ -238,9 +238,9 @@ impl Analyzer<'_> {
                 ty.collation = self.resolve_collation(collation, collation.pos())?;
             }
             names.push(name.clone());
-            columns.push(ty);
+            column_types.push(ty);
         }
-        Ok(FunctionColumns { names, columns, row_type: types::RECORD })
+        Ok(FunctionColumns { names, column_types, row_type: types::RECORD })
     }
 }
 

@@ -80,7 +80,7 @@ impl Analyzer<'_> {
             left: Box::new(left.item),
             right: Box::new(right.item),
             quals,
-            rt: top_namespace_item.rt,
+            rt: top_namespace_item.rt_index,
             using: using.iter().map(|column| column.name.clone()).collect(),
         };
         Ok(AnalyzedFromItem { item, top_namespace_item, namespace })
@@ -102,10 +102,10 @@ impl Analyzer<'_> {
         match &item.columns {
             NamespaceColumns::Values(values) => values.to_vec(),
             NamespaceColumns::Entry => {
-                let entry = &self.current_level().rtable[item.rt];
+                let entry = &self.current_level().rtable[item.rt_index];
                 live_columns(entry)
                     .map(|(index, name, ty)| {
-                        let var = make_var(item.rt, (index + 1) as i16, ty, 0, Position::default());
+                        let var = make_var(item.rt_index, (index + 1) as i16, ty, 0, Position::default());
                         (name.clone(), Expr::Var(var))
                     })
                     .collect()
@@ -141,16 +141,21 @@ impl Analyzer<'_> {
         let mut merged = NamedColumns::new();
         let mut tests = Vec::with_capacity(using.len());
         for name in using {
-            let l = take_column(&mut left, &name.name, "left")?;
-            let r = take_column(&mut right, &name.name, "right")?;
+            let l = take_using_column(&mut left, &name.name, "left")?;
+            let r = take_using_column(&mut right, &name.name, "right")?;
             let (l, r) = (self.adjust_outer_value(l, 0, join.pos), self.adjust_outer_value(r, 0, join.pos));
             merged.push((
                 name.name.clone(),
                 self.make_merged_column(join.kind, l.clone(), r.clone(), name.pos)?,
             ));
             let before = self.current_level().expr_kind.replace(ParseExprKind::JoinUsing);
-            let test =
-                self.make_implied_op(&ast::OpName::unqualified("="), l, r, name.pos, (name.pos, name.pos));
+            let test = self.make_implicit_operator_call(
+                &ast::OpName::unqualified("="),
+                l,
+                r,
+                name.pos,
+                (name.pos, name.pos),
+            );
             self.current_level().expr_kind = before;
             tests.push(self.coerce_to_boolean(test?, "JOIN/USING", name.pos)?);
         }
@@ -179,7 +184,7 @@ impl Analyzer<'_> {
             let merged = ColumnType { type_oid: common, typmod, collation: 0 };
             let by_type_alone = left.ty().type_oid != common && right.ty().type_oid == common;
             self.choose_by_using_rules(
-                columns::inner_join_takes_right(left.ty(), right.ty(), merged),
+                columns::inner_join_uses_right_column(left.ty(), right.ty(), merged),
                 by_type_alone,
             )
         };
@@ -271,7 +276,7 @@ fn common_column_names(left: &NamedColumns, right: &NamedColumns) -> Vec<ast::Id
 }
 
 /// Removes and returns the column with this name from one side. Fails unless there is exactly one.
-fn take_column(columns: &mut NamedColumns, name: &Arc<str>, side: &str) -> PgResult<Expr> {
+fn take_using_column(columns: &mut NamedColumns, name: &Arc<str>, side: &str) -> PgResult<Expr> {
     let mut found =
         columns.iter().enumerate().filter(|(_, (column, _))| column == name).map(|(index, _)| index);
     match (found.next(), found.next()) {

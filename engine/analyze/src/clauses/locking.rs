@@ -27,11 +27,15 @@ impl Analyzer<'_> {
             }
             let alias = &name.last_part().name;
             let found = query.rtable.iter().enumerate().position(|(rt, entry)| {
-                let is_unnamed =
-                    matches!(
-                        (&entry.kind, &**alias),
-                        (RteKind::Subquery(_), "unnamed_subquery") | (RteKind::Join, "unnamed_join")
-                    ) && self.level_up(0).scope.items.iter().any(|item| item.rt == rt && !item.rel_visible);
+                let is_unnamed = matches!(
+                    (&entry.kind, &**alias),
+                    (RteKind::Subquery(_), "unnamed_subquery") | (RteKind::Join, "unnamed_join")
+                ) && self
+                    .level_up(0)
+                    .scope
+                    .items
+                    .iter()
+                    .any(|item| item.rt_index == rt && !item.rel_visible);
                 entry.in_from_clause && entry.alias == *alias && !is_unnamed
             });
             let Some(rt) = found else {
@@ -43,7 +47,9 @@ impl Analyzer<'_> {
                 Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(position))
             };
             match &query.rtable[rt].kind {
-                RteKind::Relation { .. } | RteKind::Subquery(_) => lock_entry(query, rt, locking)?,
+                RteKind::Relation { .. } | RteKind::Subquery(_) => {
+                    mark_entry_for_locking(query, rt, locking)?
+                }
                 RteKind::Join => return refuse("a join"),
                 RteKind::Function { .. } => return refuse("a function"),
                 RteKind::Values(_) => return refuse("VALUES"),
@@ -52,7 +58,7 @@ impl Analyzer<'_> {
             }
         }
         if self.env.rejects_leniency(Leniency::MaterializedViewRowLocks)
-            && let Some(view) = locked_materialized_view(query)
+            && let Some(view) = find_locked_materialized_view(query)
         {
             let message =
                 format!("cannot lock rows in materialized view \"{}\"", self.require_relation(view)?.name);
@@ -62,10 +68,10 @@ impl Analyzer<'_> {
     }
 }
 
-fn locked_materialized_view(query: &Query) -> Option<Oid> {
+fn find_locked_materialized_view(query: &Query) -> Option<Oid> {
     query.row_marks.iter().find_map(|mark| match &query.rtable[mark.rt].kind {
         RteKind::Relation { relid, relkind: 'm', .. } => Some(*relid),
-        RteKind::Subquery(inner) => locked_materialized_view(inner),
+        RteKind::Subquery(inner) => find_locked_materialized_view(inner),
         _ => None,
     })
 }
@@ -97,7 +103,7 @@ fn lock_all_entries(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
         if query.rtable[rt].in_from_clause
             && matches!(query.rtable[rt].kind, RteKind::Relation { .. } | RteKind::Subquery(_))
         {
-            lock_entry(query, rt, locking)?;
+            mark_entry_for_locking(query, rt, locking)?;
         }
     }
     Ok(())
@@ -106,7 +112,7 @@ fn lock_all_entries(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
 /// Marks a range-table entry for row locking. For a subquery, the locking clause is pushed down to all its tables. The
 /// subquery is marked too, so that the planner may instead lock its rows in the enclosing query, after that query's
 /// joins and sort.
-fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<()> {
+fn mark_entry_for_locking(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<()> {
     let entry = &mut query.rtable[rt];
     if entry.perms_relid != 0 {
         entry.required_perms = entry.required_perms.union(Perms::UPDATE);

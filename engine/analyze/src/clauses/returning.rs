@@ -79,7 +79,7 @@ impl Analyzer<'_> {
             let (name, ty) =
                 (Arc::from(ReturningRelation::MergeAction.name()), self.default_column_type(types::TEXT)?);
             let kind = RteKind::Returned(ReturningRelation::MergeAction);
-            let rt = self.add_range_table_entry(kind, &name, vec![name.clone()], vec![ty], None)?.rt;
+            let rt = self.add_range_table_entry(kind, &name, vec![name.clone()], vec![ty], None)?.rt_index;
             self.current_level().rtable[rt].in_from_clause = false;
         }
         self.transform_returning(raw)
@@ -136,13 +136,13 @@ impl Analyzer<'_> {
 
     fn add_returning_entry(&mut self, row: ReturningRelation, name: &Arc<str>) -> PgResult<()> {
         let level = self.level_up(0);
-        let target = level.scope.items.iter().find(|item| level.scope.target_rt == Some(item.rt));
+        let target = level.scope.items.iter().find(|item| level.scope.target_rt == Some(item.rt_index));
         let target = target.ok_or_else(|| PgError::internal("RETURNING without a target"))?;
-        let (row_type, entry) = (target.row_type, &level.rtable[target.rt]);
+        let (row_type, entry) = (target.row_type, &level.rtable[target.rt_index]);
         let (names, columns) = (entry.column_names.clone(), entry.columns.clone());
         let mut item = self.add_range_table_entry(RteKind::Returned(row), name, names, columns, None)?;
         (item.row_type, item.cols_visible) = (row_type, false);
-        self.current_level().rtable[item.rt].in_from_clause = false;
+        self.current_level().rtable[item.rt_index].in_from_clause = false;
         self.current_level().scope.items.push(item);
         Ok(())
     }
@@ -174,7 +174,7 @@ pub(crate) struct ReturningColumnMap<'a> {
 impl ReturningColumnMap<'_> {
     /// Rewrites a RETURNING reference to OLD or NEW after a view or rule has changed the statement's target. The
     /// reference then reads the OLD or NEW entry of the new target, whose range-table index is `row`.
-    pub(crate) fn substitute(&self, node: &mut Expr, depth: usize, row: usize) {
+    pub(crate) fn rewrite_old_new_reference(&self, node: &mut Expr, depth: usize, row: usize) {
         let Expr::Var(var) = node else { return };
         var.rt = row;
         if var.attno < 0 {

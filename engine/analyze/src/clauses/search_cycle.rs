@@ -64,7 +64,7 @@ impl Analyzer<'_> {
     /// itself.
     pub(crate) fn find_search_cycle_column(&self, up: usize, item: usize, name: &str) -> Option<usize> {
         let level = self.level_up(up);
-        let rt = level.scope.items[item].rt;
+        let rt = level.scope.items[item].rt_index;
         let from_end = self
             .search_cycle_columns_of_entry(up, rt)
             .iter()
@@ -98,7 +98,7 @@ impl Analyzer<'_> {
         };
         let (mut added, mut goes_on) = (Vec::new(), None);
         if let Some(search) = &raw.search {
-            let fields = resolve_column_list(cte, &search.columns, "search", search.pos)?;
+            let fields = resolve_search_cycle_columns(cte, &search.columns, "search", search.pos)?;
             let (name, at) = (search.sequence.name.clone(), cte.columns.len());
             added.push(if search.breadth_first {
                 self.make_depth_column(name, fields, at)?
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
                 written.marks = Some((mark.clone(), default.clone()));
             }
             written.path = Some(cycle.path.name.clone());
-            let fields = resolve_column_list(cte, &cycle.columns, "cycle", cycle.pos)?;
+            let fields = resolve_search_cycle_columns(cte, &cycle.columns, "cycle", cycle.pos)?;
             let (at, ty, pos) = (cte.columns.len() + added.len(), mark.ty(), cycle.pos);
             let path = self.make_path_column(cycle.path.name.clone(), fields.clone(), at + 1)?;
             let visited = make_term_column_var(at + 1, path.initial_value.ty());
@@ -124,7 +124,7 @@ impl Analyzer<'_> {
                 pos,
                 (pos, pos),
             )?;
-            goes_on = Some(self.make_implied_op(
+            goes_on = Some(self.make_implicit_operator_call(
                 &ast::OpName::unqualified("<>"),
                 make_term_column_var(at, ty),
                 mark.clone(),
@@ -296,7 +296,7 @@ fn add_columns_to_term(
 }
 
 /// Resolves the column list of a SEARCH or CYCLE clause.
-fn resolve_column_list(
+fn resolve_search_cycle_columns(
     cte: &Cte,
     names: &[ast::Ident],
     clause: &str,

@@ -57,8 +57,8 @@ impl Analyzer<'_> {
             && !column.star
         {
             // In GROUP BY, a FROM column takes precedence over an output column.
-            let hidden =
-                expr_kind == ParseExprKind::GroupBy && self.is_from_column(&name.name, column.pos)?;
+            let hidden = expr_kind == ParseExprKind::GroupBy
+                && self.is_column_in_from_clause(&name.name, column.pos)?;
             if !hidden && let Some(found) = find_target_by_name(&name.name, targets, expr_kind, column.pos)? {
                 self.check_target_sql92(targets, found, expr_kind)?;
                 return Ok(found);

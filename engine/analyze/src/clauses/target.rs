@@ -114,7 +114,7 @@ impl Analyzer<'_> {
         {
             let scope = &self.level_up(var.levels_up).scope;
             let (up, rt) = (var.levels_up, var.rt);
-            if let Some(item) = scope.items.iter().position(|item| item.rt == rt) {
+            if let Some(item) = scope.items.iter().position(|item| item.rt_index == rt) {
                 return Ok(self.expand_star_columns(up, item, arg.location()));
             }
         }

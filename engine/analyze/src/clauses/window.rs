@@ -293,7 +293,7 @@ impl Analyzer<'_> {
 
     /// Merges identical window definitions, so that their functions share one pass, and checks that window functions
     /// are not nested.
-    pub(crate) fn merge_windows(&mut self, query: &mut Query) -> PgResult<()> {
+    pub(crate) fn merge_identical_windows(&mut self, query: &mut Query) -> PgResult<()> {
         if !self.current_level().has_window_funcs {
             return Ok(());
         }

@@ -1,7 +1,7 @@
 //! Deparsing of function calls, operators, casts, aggregates and window functions.
 
 use super::Printer;
-use super::constant::TypeLabel;
+use super::constant::TypeLabelMode;
 use crate::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_sql::tree::{Ident, ObjectName};
@@ -39,7 +39,7 @@ impl Printer<'_> {
     }
 
     fn print_plain_call(&mut self, call: &Call) -> PgResult<()> {
-        if call.is_cursor_row() {
+        if call.is_cursor_row_call() {
             return Err(redoubt_error::PgError::unsupported("WHERE CURRENT OF in a stored definition"));
         }
         let proc = self.require_proc(call.proc_oid)?;
@@ -152,7 +152,7 @@ impl Printer<'_> {
     /// as a column number. A call gets parentheses, because it could be mistaken for ROLLUP or CUBE.
     pub(super) fn print_sort_key_expr(&mut self, expr: &Expr) -> PgResult<()> {
         match expr {
-            Expr::Const { value, ty } => self.print_constant(value, *ty, TypeLabel::Always),
+            Expr::Const { value, ty } => self.print_constant(value, *ty, TypeLabelMode::Always),
             _ if matches!(expr, Expr::Var(_)) || self.find_join_column(expr).is_some() => {
                 self.print_expr(expr, true)
             }

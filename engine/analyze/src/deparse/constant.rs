@@ -8,7 +8,7 @@ use redoubt_functions::{Datum, io, types};
 
 /// When to print a `::type` label after a constant.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum TypeLabel {
+pub(super) enum TypeLabelMode {
     /// Never prints the type, because the constant is inside a cast that already names the type.
     Never,
     /// Prints the type only if the literal alone would be parsed as another type.
@@ -18,10 +18,15 @@ pub(super) enum TypeLabel {
 }
 
 impl Printer<'_> {
-    pub(super) fn print_constant(&mut self, value: &Datum, ty: ColumnType, label: TypeLabel) -> PgResult<()> {
+    pub(super) fn print_constant(
+        &mut self,
+        value: &Datum,
+        ty: ColumnType,
+        label: TypeLabelMode,
+    ) -> PgResult<()> {
         if value.is_null() {
             self.print_text("NULL");
-            if label != TypeLabel::Never {
+            if label != TypeLabelMode::Never {
                 self.print_text("::");
                 self.print_type_name(ty.type_oid, ty.typmod)?;
             }
@@ -53,7 +58,7 @@ impl Printer<'_> {
                 needs_label = ty.type_oid != types::UNKNOWN;
             }
         }
-        if label == TypeLabel::Always || (needs_label && label != TypeLabel::Never) {
+        if label == TypeLabelMode::Always || (needs_label && label != TypeLabelMode::Never) {
             self.print_text("::");
             self.print_type_name(ty.type_oid, ty.typmod)?;
         }
@@ -62,7 +67,7 @@ impl Printer<'_> {
 
     pub(super) fn print_partition_bound(&mut self, bound: &StoredBound) -> PgResult<()> {
         let value = |p: &mut Self, value: &Expr| match value {
-            Expr::Const { value, ty } => p.print_constant(value, *ty, TypeLabel::Never),
+            Expr::Const { value, ty } => p.print_constant(value, *ty, TypeLabelMode::Never),
             other => p.print_expr(other, false),
         };
         let end = |p: &mut Self, end: &RangeBoundValue| {
@@ -94,8 +99,8 @@ impl Printer<'_> {
     }
 
     /// Prints COLLATE if the constant's collation differs from its type's.
-    fn print_constant_collation(&mut self, ty: ColumnType, label: TypeLabel) -> PgResult<()> {
-        if ty.collation == 0 || label == TypeLabel::Never {
+    fn print_constant_collation(&mut self, ty: ColumnType, label: TypeLabelMode) -> PgResult<()> {
+        if ty.collation == 0 || label == TypeLabelMode::Never {
             return Ok(());
         }
         let own = self.context.catalog.require_type_info(ty.type_oid)?.collation;

@@ -1,7 +1,7 @@
 //! Deparsing of expressions (ruleutils.c's `get_rule_expr`).
 
 use super::Printer;
-use super::constant::TypeLabel;
+use super::constant::TypeLabelMode;
 use crate::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::types;
@@ -20,7 +20,7 @@ impl Printer<'_> {
     /// Prints an expression in full, even if it is a column merged by JOIN ... USING that could be printed by name.
     pub(super) fn print_expanded_expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
-            Expr::Const { value, ty } => self.print_constant(value, *ty, TypeLabel::IfNeeded),
+            Expr::Const { value, ty } => self.print_constant(value, *ty, TypeLabelMode::IfNeeded),
             Expr::Var(var) => self.print_variable(var, false).map(|_| ()),
             Expr::Param { number, .. } => {
                 match self.row_param_names.get(number - 1) {
@@ -56,7 +56,7 @@ impl Printer<'_> {
                 Ok(())
             }
             Expr::Case { arg, whens, otherwise, .. } => {
-                match crate::types::parent_row::parent_conversion_input(expr) {
+                match crate::types::parent_row::child_row_of_parent_cast(expr) {
                     Some(row) => self.print_coercion(row, expr.ty(), true, expr, true),
                     None => self.print_case(arg.as_deref(), whens, otherwise),
                 }
@@ -251,7 +251,7 @@ impl Printer<'_> {
         match arg {
             // The cast gives the type, so the constant needs no label.
             Expr::Const { value, ty: from } if from.type_oid == ty.type_oid && from.typmod == -1 => {
-                self.print_constant(value, *from, TypeLabel::Never)?;
+                self.print_constant(value, *from, TypeLabelMode::Never)?;
             }
             _ => {
                 self.print_open_paren();

@@ -165,7 +165,7 @@ impl Printer<'_> {
             RteKind::Subquery(inner) => {
                 let unmarked = query.row_marks.iter().find(|mark| mark.rt == rt).map(|mark| {
                     let mut inner = inner.clone();
-                    remove_row_marks(&mut inner, *mark);
+                    remove_pushed_down_row_marks(&mut inner, *mark);
                     inner
                 });
                 self.print_text("(");
@@ -382,11 +382,11 @@ impl Printer<'_> {
 }
 
 /// Removes the row marks that an outer FOR UPDATE pushed down into a subquery.
-fn remove_row_marks(query: &mut Query, outer: RowMark) {
+fn remove_pushed_down_row_marks(query: &mut Query, outer: RowMark) {
     query.row_marks.retain(|mark| (mark.strength, mark.wait) != (outer.strength, outer.wait));
     for entry in &mut query.rtable {
         if let RteKind::Subquery(inner) = &mut entry.kind {
-            remove_row_marks(inner, outer);
+            remove_pushed_down_row_marks(inner, outer);
         }
     }
 }

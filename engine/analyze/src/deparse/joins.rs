@@ -142,7 +142,7 @@ impl Printer<'_> {
     }
 
     /// Returns the operand of `expr` if it is an implicit cast that need not be printed.
-    pub(super) fn omittable_cast_operand<'e>(&self, expr: &'e Expr) -> Option<&'e Expr> {
+    pub(super) fn operand_if_cast_omittable<'e>(&self, expr: &'e Expr) -> Option<&'e Expr> {
         implicit_cast_operand(expr).filter(|_| !self.is_merged_column_cast(expr))
     }
 

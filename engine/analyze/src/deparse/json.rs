@@ -1,6 +1,6 @@
 //! Deparsing of SQL/JSON expressions.
 
-use super::constant::TypeLabel;
+use super::constant::TypeLabelMode;
 use super::xml::{const_bool, const_datum};
 use super::{INDENT_LIST, Printer};
 use crate::expressions::ddl_expr::strip_implicit_casts;
@@ -21,7 +21,7 @@ impl Printer<'_> {
         match (&*call.name, call.args.as_slice()) {
             (sql_json::FORMAT_FN_NAME, [value, clause]) => {
                 let written =
-                    std::iter::successors(Some(value), |cast| self.omittable_cast_operand(cast)).last();
+                    std::iter::successors(Some(value), |cast| self.operand_if_cast_omittable(cast)).last();
                 self.print_expr(written.unwrap_or(value), false)?;
                 self.print_text(const_text(clause));
             }
@@ -31,7 +31,7 @@ impl Printer<'_> {
             (sql_json::PARSE_FN_NAME | sql_json::SCALAR_FN_NAME, [value, unique @ ..]) => {
                 self.print_text(if unique.is_empty() { "JSON_SCALAR(" } else { "JSON(" });
                 self.print_expr(value, true)?;
-                self.print_unique_keys(unique.iter().any(is_true));
+                self.print_unique_keys(unique.iter().any(is_const_true));
                 self.print_text(")");
             }
             (sql_json::IS_JSON_FN_NAME, [value, kind, unique]) => {
@@ -41,7 +41,7 @@ impl Printer<'_> {
                 if const_text(kind) != "value" {
                     self.print_text(&format!(" {}", const_text(kind).to_uppercase()));
                 }
-                self.print_unique_keys(is_true(unique));
+                self.print_unique_keys(is_const_true(unique));
                 self.print_close_paren();
             }
             (sql_json::QUERY_FN_NAME, _) => {
@@ -67,10 +67,10 @@ impl Printer<'_> {
             Expr::WindowFunc(call) => (aggregate(&self.require_proc(call.proc_oid)?.proname), &call.args[..]),
             Expr::Call(call) => match (&*call.name, &call.args[..]) {
                 (sql_json::OBJECT_FN_NAME, [absent, unique, args @ ..]) => {
-                    (("JSON_OBJECT", is_true(absent), is_true(unique)), args)
+                    (("JSON_OBJECT", is_const_true(absent), is_const_true(unique)), args)
                 }
                 (sql_json::ARRAY_FN_NAME, [absent, args @ ..]) => {
-                    (("JSON_ARRAY", is_true(absent), false), args)
+                    (("JSON_ARRAY", is_const_true(absent), false), args)
                 }
                 (_, args) => (("JSON_SERIALIZE", true, false), args),
             },
@@ -130,7 +130,7 @@ impl Printer<'_> {
 
     fn print_json_path(&mut self, path: &Expr, show_implicit: bool) -> PgResult<()> {
         match path {
-            Expr::Const { value, ty } => self.print_constant(value, *ty, TypeLabel::Never),
+            Expr::Const { value, ty } => self.print_constant(value, *ty, TypeLabelMode::Never),
             _ => self.print_expr(path, show_implicit),
         }
     }
@@ -149,7 +149,7 @@ impl Printer<'_> {
                 Some(false) => " WITH CONDITIONAL WRAPPER",
                 Some(true) => " WITH UNCONDITIONAL WRAPPER",
             });
-            self.print_text(if is_true(clause.omits_quotes) { " OMIT QUOTES" } else { " KEEP QUOTES" });
+            self.print_text(if is_const_true(clause.omits_quotes) { " OMIT QUOTES" } else { " KEEP QUOTES" });
         }
         for ([words, default], event) in [(clause.on_empty, " ON EMPTY"), (clause.on_error, " ON ERROR")] {
             match const_text(words) {
@@ -248,6 +248,6 @@ fn const_text(constant: &Expr) -> &str {
     const_datum(constant).as_str().unwrap_or_default()
 }
 
-fn is_true(flag: &Expr) -> bool {
+fn is_const_true(flag: &Expr) -> bool {
     const_bool(flag) == Some(true)
 }

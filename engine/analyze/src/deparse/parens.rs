@@ -15,7 +15,7 @@ enum ParentKind {
     /// The parent is a cast, or a call in special SQL syntax such as EXTRACT.
     Cast,
     /// The parent is a field selection.
-    Field,
+    FieldSelection,
     /// The parent is any other kind of node.
     Other,
 }
@@ -38,7 +38,7 @@ fn parent_kind(expr: &Expr) -> ParentKind {
         | Expr::Grouping { .. }
         | Expr::WindowFunc(_)
         | Expr::Case { .. } => ParentKind::Delimited,
-        Expr::FieldSelect { .. } => ParentKind::Field,
+        Expr::FieldSelect { .. } => ParentKind::FieldSelection,
         _ => ParentKind::Other,
     }
 }
@@ -82,7 +82,7 @@ impl Printer<'_> {
                 }
                 _ => true,
             },
-            Expr::FieldSelect { .. } => parent_kind(parent) != ParentKind::Field,
+            Expr::FieldSelect { .. } => parent_kind(parent) != ParentKind::FieldSelection,
             Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } | Expr::ArrayCoerce { arg, .. } => {
                 self.can_omit_parens(arg, expr)
             }

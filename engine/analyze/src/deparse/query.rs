@@ -391,7 +391,7 @@ impl Printer<'_> {
         if parens {
             self.print_text("(");
         }
-        let arm = self.without_common_casts(inner);
+        let arm = self.strip_set_op_casts(inner);
         self.print_query(&arm, columns, names_matter)?;
         if parens {
             self.print_text(")");
@@ -401,11 +401,11 @@ impl Printer<'_> {
 
     /// Returns an operand of a set operation without its casts to the operation's result types. They need not be
     /// printed, because analyzing the text adds them again.
-    fn without_common_casts(&mut self, arm: &Query) -> Query {
+    fn strip_set_op_casts(&mut self, arm: &Query) -> Query {
         let mut arm = arm.clone();
         self.scopes.push(self.build_scope(&arm));
         for target in &mut arm.target_list {
-            if let Some(written) = self.omittable_cast_operand(&target.expr) {
+            if let Some(written) = self.operand_if_cast_omittable(&target.expr) {
                 target.expr = written.clone();
             }
         }

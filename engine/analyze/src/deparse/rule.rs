@@ -5,7 +5,7 @@ use super::{DeparseContext, INDENT, Printer};
 use crate::clauses::conflict::ConflictTarget;
 use crate::query::*;
 use crate::relations::rule::{EMPTY_EV_QUAL, Rule, RuleAction};
-use crate::rewrite::event_keyword;
+use crate::rewrite::rule_event_keyword;
 use crate::statements::update::as_multi_assign_subquery;
 use crate::stored::{self, TreeKind};
 use redoubt_catalog::Relation;
@@ -25,7 +25,7 @@ impl DeparseContext<'_> {
             true => self.catalog.relation_name(relation, self.search_path)?,
             false => self.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?,
         };
-        let (name, event) = (quote_identifier(&row.rulename), event_keyword(row.ev_type));
+        let (name, event) = (quote_identifier(&row.rulename), rule_event_keyword(row.ev_type));
         let head = format!("CREATE RULE {name} AS\n    ON {event} TO {table}");
         if event == "SELECT" {
             return Ok(format!("{head} DO INSTEAD {}", self.view_definition(relation)?));

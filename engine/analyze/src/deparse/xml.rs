@@ -4,7 +4,7 @@ use super::Printer;
 use crate::query::{Call, Expr};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
-use redoubt_functions::xml::{TABLE_COLUMN_ARGS, identifier_to_name, name_to_identifier};
+use redoubt_functions::xml::{ARGS_PER_XMLTABLE_COLUMN, identifier_to_name, name_to_identifier};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ impl Printer<'_> {
 
     fn print_xml_column(
         &mut self,
-        [name, typed, not_null, has_path, path, default]: &[Expr; TABLE_COLUMN_ARGS],
+        [name, typed, not_null, has_path, path, default]: &[Expr; ARGS_PER_XMLTABLE_COLUMN],
     ) -> PgResult<()> {
         self.print_ident(const_datum(name).as_str()?);
         self.print_text(" ");
@@ -152,7 +152,7 @@ pub(super) fn xmltable_column_names(call: &Call) -> PgResult<Vec<Arc<str>>> {
     xmltable_column_args(call).iter().map(|[name, ..]| const_datum(name).as_str().map(Arc::from)).collect()
 }
 
-fn xmltable_column_args(call: &Call) -> &[[Expr; TABLE_COLUMN_ARGS]] {
+fn xmltable_column_args(call: &Call) -> &[[Expr; ARGS_PER_XMLTABLE_COLUMN]] {
     call.args[3 + const_array_elements(&call.args[2]).len()..].as_chunks().0
 }
 

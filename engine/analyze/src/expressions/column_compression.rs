@@ -40,7 +40,7 @@ impl Analyzer<'_> {
 }
 
 /// Updates the column names in a stored query's `pg_column_compression` calls to the current ones.
-pub(crate) fn refresh_column_names(query: &mut Query) {
+pub(crate) fn refresh_compression_column_names(query: &mut Query) {
     let Query { rtable, target_list, jointree, .. } = query;
     for expr in target_list.iter_mut().map(|target| &mut target.expr).chain(&mut jointree.quals) {
         crate::visit::rewrite(expr, 0, &mut |node, depth| {

@@ -176,7 +176,7 @@ pub fn analyze_generated(
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let mut analyzer = context.into_analyzer();
-    let mut is_accepted = is_already_validated(raw);
+    let mut is_accepted = was_validated_at_creation(raw);
     let expr = analyzer.with_table(Some(table), |analyzer| {
         let mut expr = analyzer.transform_expr(raw, ParseExprKind::GeneratedColumn)?;
         // As in PostgreSQL, the cast to the column's type need not be immutable.
@@ -224,13 +224,18 @@ pub fn analyze_generated(
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
     if column.is_virtual() {
-        crate::relations::virtual_columns::check_built_in(column, &expr, raw.location(), analyzer.catalog)?;
+        crate::relations::virtual_columns::check_uses_only_built_ins(
+            column,
+            &expr,
+            raw.location(),
+            analyzer.catalog,
+        )?;
     }
     Ok(expr)
 }
 
 /// Whether a generation expression is immutable except for the cast to its column's type.
-pub fn ends_in_mutable_cast(expr: &Expr) -> bool {
+pub fn is_mutable_only_by_final_cast(expr: &Expr) -> bool {
     !is_valid_stored_expr(expr) && is_valid_stored_expr(&strip_implicit_casts(expr.clone()))
 }
 
@@ -287,7 +292,7 @@ pub fn analyze_index_expression(
 ) -> PgResult<Expr> {
     let env = context.env;
     let expr = analyze_expression(raw, ParseExprKind::IndexExpression, Some(table), context)?;
-    if is_already_validated(raw) || is_valid_in_new_definition(&expr, env)? {
+    if was_validated_at_creation(raw) || is_valid_in_new_definition(&expr, env)? {
         return Ok(expr);
     }
     let message = "functions in index expression must be marked IMMUTABLE";
@@ -305,7 +310,7 @@ pub fn analyze_index_predicate(
 ) -> PgResult<Expr> {
     let env = context.env;
     let expr = analyze_condition(raw, ParseExprKind::IndexPredicate, "WHERE", table, context)?;
-    if is_already_validated(raw) || is_valid_in_new_definition(&expr, env)? {
+    if was_validated_at_creation(raw) || is_valid_in_new_definition(&expr, env)? {
         return Ok(expr);
     }
     let message = "functions in index predicate must be marked IMMUTABLE";
@@ -314,7 +319,7 @@ pub fn analyze_index_predicate(
 
 /// Whether the expression was read from the catalogs, and so was validated when it was created. Such an expression is
 /// not checked again, so that a table stays usable if a function that it uses is later declared mutable.
-fn is_already_validated(raw: &ast::Expr) -> bool {
+fn was_validated_at_creation(raw: &ast::Expr) -> bool {
     matches!(raw, ast::Expr::Stored(_))
 }
 

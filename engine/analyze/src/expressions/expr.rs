@@ -335,7 +335,7 @@ impl Analyzer<'_> {
             let condition = self.transform_subexpr(&when.condition)?;
             let position = when.condition.location();
             let condition = match &arg {
-                Some((arg, arg_position)) => self.make_implied_op(
+                Some((arg, arg_position)) => self.make_implicit_operator_call(
                     &ast::OpName::unqualified("="),
                     Expr::CaseTest(arg.ty()),
                     condition,

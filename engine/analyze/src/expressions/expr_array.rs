@@ -132,7 +132,7 @@ impl Analyzer<'_> {
                     value =
                         self.transform_subscript(value, &std::mem::take(&mut subscripts), arg.location())?;
                     let type_oid = value.ty().type_oid;
-                    let relation = self.whole_row_name(&value);
+                    let relation = self.whole_row_item_name(&value);
                     value = match self.select_field(value.clone(), &name.name)? {
                         Some(field) => field,
                         None => match self.try_field_as_call(value, name)? {
@@ -154,7 +154,7 @@ impl Analyzer<'_> {
     }
 
     /// The name of the FROM item, if `value` is a whole-row reference.
-    fn whole_row_name(&self, value: &Expr) -> Option<Arc<str>> {
+    fn whole_row_item_name(&self, value: &Expr) -> Option<Arc<str>> {
         match value {
             Expr::Var(var) if var.attno == 0 => {
                 Some(self.level_up(var.levels_up).rtable[var.rt].alias.clone())

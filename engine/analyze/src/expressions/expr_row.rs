@@ -18,9 +18,9 @@ const MAX_FIELDS_FOR_NESTED_OR: usize = 64;
 
 impl Analyzer<'_> {
     pub(crate) fn transform_row(&mut self, fields: &[ast::Expr]) -> PgResult<Expr> {
-        const MAX_FIELDS: usize = 1664;
-        if fields.len() > MAX_FIELDS {
-            let message = format!("ROW expressions can have at most {MAX_FIELDS} entries");
+        const MAX_ROW_FIELDS: usize = 1664;
+        if fields.len() > MAX_ROW_FIELDS {
+            let message = format!("ROW expressions can have at most {MAX_ROW_FIELDS} entries");
             return Err(
                 PgError::new(code::TOO_MANY_COLUMNS, message).at(fields.first().map(ast::Expr::location))
             );
@@ -179,7 +179,8 @@ impl Analyzer<'_> {
         position: usize,
         positions: (usize, usize),
     ) -> PgResult<Call> {
-        let Expr::Call(call) = self.make_implied_op(name, left, right, position, positions)? else {
+        let Expr::Call(call) = self.make_implicit_operator_call(name, left, right, position, positions)?
+        else {
             unreachable!("operators become calls");
         };
         if call.ty.type_oid != types::BOOL {
@@ -235,8 +236,13 @@ impl Analyzer<'_> {
         position: usize,
         positions: (usize, usize),
     ) -> PgResult<Expr> {
-        let Expr::Call(call) =
-            self.make_implied_op(&ast::OpName::unqualified("="), left, right, position, positions)?
+        let Expr::Call(call) = self.make_implicit_operator_call(
+            &ast::OpName::unqualified("="),
+            left,
+            right,
+            position,
+            positions,
+        )?
         else {
             unreachable!("operators become calls");
         };
@@ -288,7 +294,7 @@ impl Analyzer<'_> {
         let (l, r) = (self.transform_expr(left, expr_kind)?, self.transform_expr(right, expr_kind)?);
         let positions = (left.location(), right.location());
         let Expr::Call(call) =
-            self.make_implied_op(&ast::OpName::unqualified("="), l, r, position, positions)?
+            self.make_implicit_operator_call(&ast::OpName::unqualified("="), l, r, position, positions)?
         else {
             unreachable!("operators become calls");
         };
@@ -320,7 +326,11 @@ impl Analyzer<'_> {
                 continue;
             }
             let expr = self.transform_expr(item, expr_kind)?;
-            if has_var(&expr) { others.push(item) } else { constants.push((expr, item.location())) }
+            if has_local_var_or_sublink(&expr) {
+                others.push(item)
+            } else {
+                constants.push((expr, item.location()))
+            }
         }
         let mut tests = Vec::new();
         if constants.len() > 1 {
@@ -385,7 +395,7 @@ impl Analyzer<'_> {
 }
 
 /// Whether an expression refers to columns of the current query level.
-fn has_var(expr: &Expr) -> bool {
+fn has_local_var_or_sublink(expr: &Expr) -> bool {
     // A subquery may refer to outer columns, and is not a constant in any case.
     crate::visit::any_node(expr, &mut |node, _| {
         matches!(node, Expr::Var(var) if var.levels_up == 0) || matches!(node, Expr::SubLink(_))

@@ -21,7 +21,7 @@ impl Call {
 
 /// Returns the implementation of an SQL/JSON function, if the planner should be able to constant-fold its calls.
 /// Folding means that a constant JSON document is parsed only once.
-pub(crate) fn foldable_function(name: &str) -> Option<ScalarFn> {
+pub(crate) fn foldable_json_function(name: &str) -> Option<ScalarFn> {
     redoubt_functions::builtin(name).filter(|_| name == sql_json::FORMAT_FN_NAME)
 }
 
@@ -329,7 +329,7 @@ fn make_json_call(
     }
     Ok(Expr::Call(Box::new(Call {
         proc_oid: 0,
-        function: foldable_function(name),
+        function: foldable_json_function(name),
         name: name.into(),
         strict: !matches!(
             name,

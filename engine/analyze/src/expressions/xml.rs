@@ -10,14 +10,14 @@ use crate::query::{Call, CallForm, ColumnType, Expr, RangeFunction, RteKind};
 use crate::types::coerce::{CoercionContext, make_const};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, XML};
-use redoubt_functions::xml::{TABLE_COLUMN_ARGS, identifier_to_name};
+use redoubt_functions::xml::{ARGS_PER_XMLTABLE_COLUMN, identifier_to_name};
 use redoubt_functions::{ArrayValue, Datum, Oid};
 use redoubt_sql::tree as ast;
 use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Maximum number of arguments. Compiled expressions store the argument count in 16 bits.
-const MAX_ARGS: usize = 10_000;
+const MAX_XML_ARGS: usize = 10_000;
 
 /// The name of the SQL/XML construct that a call represents, if any.
 pub(crate) fn xml_construct_name(call: &ast::FuncCall) -> Option<&str> {
@@ -39,7 +39,7 @@ impl Analyzer<'_> {
         let (args, result) = match call.name.last_part().as_str() {
             "xmlelement" => {
                 let mut args =
-                    [vec![name()], self.transform_xml_named_values(forest_args(&raw[1]), "attribute")?]
+                    [vec![name()], self.transform_xml_named_values(xmlforest_args(&raw[1]), "attribute")?]
                         .concat();
                 for content in &raw[2..] {
                     args.push(self.transform_xml_value(content)?);
@@ -63,16 +63,16 @@ impl Analyzer<'_> {
         call: &ast::FuncCall,
     ) -> PgResult<NamespaceItem> {
         let (mut names, mut columns) = (Vec::new(), Vec::new());
-        let args = self.with_lateral(true, ParseExprKind::FromFunction, |a| {
+        let args = self.with_lateral_visibility(true, ParseExprKind::FromFunction, |a| {
             let mut args = a.transform_xml_args(&call.args[..2], &[TEXT, XML], "XMLTABLE")?;
-            let namespaces = forest_args(&call.args[2]);
+            let namespaces = xmlforest_args(&call.args[2]);
             let prefixes =
                 namespaces.iter().flat_map(|arg| &arg.name).map(|name| (name.name.clone(), name.pos));
             args.push(make_name_array(collect_unique_names(prefixes, |name| {
                 format!("namespace name \"{name}\" is not unique")
             })?));
             args.extend(a.transform_xml_args(namespaces, &[TEXT], "XMLTABLE")?);
-            for column in call.args[3..].chunks(TABLE_COLUMN_ARGS) {
+            for column in call.args[3..].chunks(ARGS_PER_XMLTABLE_COLUMN) {
                 let ty = a.resolve_xml_target_type(&column[1])?;
                 args.extend([
                     make_const(Datum::text(literal_text(&column[0])), TEXT),
@@ -119,7 +119,7 @@ impl Analyzer<'_> {
         let mut item =
             self.add_range_table_entry(kind, &Arc::from(form), names, columns, raw.alias.as_ref())?;
         item.row_type = RECORD;
-        self.current_level().rtable[item.rt].lateral = lateral;
+        self.current_level().rtable[item.rt_index].lateral = lateral;
         Ok(item)
     }
 
@@ -211,10 +211,10 @@ impl Analyzer<'_> {
 
     fn make_xml_call(&self, call: &ast::FuncCall, args: Vec<Expr>, result: Oid) -> PgResult<Expr> {
         let name = call.name.last_part().name.clone();
-        if args.len() > MAX_ARGS {
+        if args.len() > MAX_XML_ARGS {
             return Err(PgError::new(
                 code::TOO_MANY_ARGUMENTS,
-                format!("cannot pass more than {MAX_ARGS} arguments to {name}"),
+                format!("cannot pass more than {MAX_XML_ARGS} arguments to {name}"),
             ));
         }
         Ok(Expr::Call(Box::new(Call {
@@ -239,7 +239,7 @@ fn literal_text(arg: &ast::FuncArg) -> &str {
     if let ast::Expr::Literal { value: ast::Literal::String(word), .. } = &arg.value { word } else { "" }
 }
 
-fn forest_args(arg: &ast::FuncArg) -> &[ast::FuncArg] {
+fn xmlforest_args(arg: &ast::FuncArg) -> &[ast::FuncArg] {
     if let ast::Expr::Call(call) = &arg.value { &call.args } else { &[] }
 }
 

@@ -14,7 +14,7 @@ pub enum AttributeKind {
     /// A pseudo-column that is true in every row of its relation, and NULL where an outer join has no matching row. It
     /// is not stored in any table. Only an `Expr::Placeholder` (a subquery's computed column below an outer join) reads
     /// it.
-    Presence,
+    RowPresence,
 }
 
 const ROW_PRESENCE_ATTNO: i16 = i16::MIN / 2;
@@ -26,7 +26,7 @@ impl AttributeKind {
         match attno {
             1.. => AttributeKind::Column(attno as usize - 1),
             0 => AttributeKind::WholeRow,
-            ROW_PRESENCE_ATTNO => AttributeKind::Presence,
+            ROW_PRESENCE_ATTNO => AttributeKind::RowPresence,
             _ => AttributeKind::System,
         }
     }

@@ -93,7 +93,7 @@ impl Analyzer<'_> {
         let names = desc.attrs.iter().map(|a| if a.dropped { "".into() } else { a.name.clone() }).collect();
         let kind = RteKind::Relation { relid: relation.oid, relkind: relation.kind, desc };
         let mut item = self.add_range_table_entry(kind, &relation.name, names, columns, alias)?;
-        let entry = &mut self.current_level().rtable[item.rt];
+        let entry = &mut self.current_level().rtable[item.rt_index];
         entry.required_perms = perms;
         entry.perms_relid = relation.oid;
         item.relid = if alias.is_none() { relation.oid } else { 0 };
@@ -113,7 +113,7 @@ impl Analyzer<'_> {
         let (names, columns) = shown.map(|entry| (entry.name.clone(), entry.expr.ty())).unzip();
         let item =
             self.add_range_table_entry(RteKind::Subquery(Box::new(query)), name, names, columns, alias)?;
-        self.current_level().rtable[item.rt].lateral = lateral;
+        self.current_level().rtable[item.rt_index].lateral = lateral;
         Ok(item)
     }
 

@@ -20,7 +20,7 @@ const DURABLE_LSN_COLUMN: usize = 2;
 const HIDDEN_COLUMNS: [(&str, HiddenColumnSource); 15] = [
     ("active_txns", HiddenColumnSource::Null(types::INT8)),
     ("cur_replay_latency_in_usec", HiddenColumnSource::Null(types::INT8)),
-    ("current_read_lsn", HiddenColumnSource::SameAs(DURABLE_LSN_COLUMN)),
+    ("current_read_lsn", HiddenColumnSource::CopyOfColumn(DURABLE_LSN_COLUMN)),
     ("feedback_epoch", HiddenColumnSource::Null(types::INT4)),
     ("highest_lsn_rcvd", HiddenColumnSource::ReceivedLsn),
     ("iops", HiddenColumnSource::Null(types::INT8)),
@@ -37,7 +37,7 @@ const HIDDEN_COLUMNS: [(&str, HiddenColumnSource); 15] = [
 
 enum HiddenColumnSource {
     /// A copy of the row's column with this index.
-    SameAs(usize),
+    CopyOfColumn(usize),
     /// The LSN that the instance described by the row has received. The value is available only in a query that runs on
     /// that instance.
     ReceivedLsn,
@@ -65,7 +65,9 @@ impl Analyzer<'_> {
         let implied = HIDDEN_COLUMNS.into_iter().find(|(known, _)| *known == name.as_str());
         let Some(((up, at), (_, source))) = found.zip(implied) else { return Ok(None) };
         Ok(Some(match source {
-            HiddenColumnSource::SameAs(index) => self.expand_item(up, at, column.pos).swap_remove(index).1,
+            HiddenColumnSource::CopyOfColumn(index) => {
+                self.expand_item(up, at, column.pos).swap_remove(index).1
+            }
             HiddenColumnSource::ReceivedLsn => {
                 let instance = self.expand_item(up, at, column.pos).swap_remove(SERVER_ID_COLUMN).1;
                 let (arg_types, ty) = (vec![types::TEXT], self.default_column_type(types::INT8)?);
@@ -95,7 +97,7 @@ impl Analyzer<'_> {
     }
 
     fn calls_replica_status(&self, up: usize, item: &NamespaceItem) -> bool {
-        match self.level_up(up).rtable.get(item.rt).map(|entry| &entry.kind) {
+        match self.level_up(up).rtable.get(item.rt_index).map(|entry| &entry.kind) {
             Some(RteKind::Function { functions, .. }) => {
                 functions.len() == 1 && is_replica_status(&functions[0].call)
             }

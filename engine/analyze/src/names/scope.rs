@@ -49,7 +49,7 @@ pub(crate) struct NamespaceItem {
     /// The alias, or the relation's name.
     pub name: Arc<str>,
     /// The item's index in the range table of its query level.
-    pub rt: usize,
+    pub rt_index: usize,
     /// The relation's OID if the relation has no alias, and otherwise 0. Only a relation without an alias can be
     /// referenced by a schema-qualified name.
     pub relid: Oid,
@@ -118,10 +118,10 @@ pub(crate) fn system_column_name(attno: i16) -> &'static str {
 
 impl NamespaceItem {
     /// Creates a namespace item for a range-table entry, with its name and all its columns visible.
-    pub fn for_entry(name: Arc<str>, rt: usize, row_type: Oid) -> NamespaceItem {
+    pub fn for_entry(name: Arc<str>, rt_index: usize, row_type: Oid) -> NamespaceItem {
         NamespaceItem {
             name,
-            rt,
+            rt_index,
             relid: 0,
             columns: NamespaceColumns::Entry,
             row_type,
@@ -183,7 +183,7 @@ impl Analyzer<'_> {
             };
         }
         if let [name] = column.parts.as_slice() {
-            return self.resolve_unqualified(&name.name, column.pos);
+            return self.resolve_unqualified_column(&name.name, column.pos);
         }
         let (last, qualifiers) = column.parts.split_last().expect("a column reference has parts");
         let (levels_up, item_index) = self.resolve_qualifiers(qualifiers, column)?;
@@ -206,8 +206,8 @@ impl Analyzer<'_> {
         }
     }
 
-    fn resolve_unqualified(&mut self, name: &str, position: usize) -> PgResult<Expr> {
-        if let Some(found) = self.find_unqualified(name, position, false)? {
+    fn resolve_unqualified_column(&mut self, name: &str, position: usize) -> PgResult<Expr> {
+        if let Some(found) = self.find_unqualified_column(name, position, false)? {
             return self.make_column_expr(found, position);
         }
         // An unqualified name may also be that of a table: the whole row.
@@ -219,12 +219,12 @@ impl Analyzer<'_> {
 
     /// Whether an unqualified name is a column of this query level's FROM clause. GROUP BY prefers such a column to an
     /// output column of the same name.
-    pub(crate) fn is_from_column(&self, name: &str, position: usize) -> PgResult<bool> {
-        Ok(self.find_unqualified(name, position, true)?.is_some())
+    pub(crate) fn is_column_in_from_clause(&self, name: &str, position: usize) -> PgResult<bool> {
+        Ok(self.find_unqualified_column(name, position, true)?.is_some())
     }
 
     /// Looks up an unqualified column name, innermost level first (`colNameToVar`).
-    fn find_unqualified(
+    fn find_unqualified_column(
         &self,
         name: &str,
         position: usize,
@@ -244,7 +244,7 @@ impl Analyzer<'_> {
                 if result.is_some() {
                     return Err(ambiguous_column_error(name, position));
                 }
-                self.check_lateral(levels_up, item, position)?;
+                self.check_lateral_reference(levels_up, item, position)?;
                 result = Some(found);
             }
             if result.is_some() {
@@ -254,7 +254,7 @@ impl Analyzer<'_> {
                 if (!item.lateral_only || scope.lateral_active)
                     && let Some(column) = self.find_search_cycle_column(levels_up, index, name)
                 {
-                    self.check_lateral(levels_up, item, position)?;
+                    self.check_lateral_reference(levels_up, item, position)?;
                     return Ok(Some(ColumnLookup {
                         levels_up,
                         item_index: index,
@@ -276,7 +276,7 @@ impl Analyzer<'_> {
     ) -> PgResult<Option<ColumnLookup>> {
         let level = self.level_up(levels_up);
         let item = &level.scope.items[index];
-        let entry = &level.rtable[item.rt];
+        let entry = &level.rtable[item.rt_index];
         let mut matches = match &item.columns {
             NamespaceColumns::Entry => {
                 entry.column_names.iter().enumerate().filter(|(_, c)| &***c == name).collect()
@@ -405,7 +405,7 @@ impl Analyzer<'_> {
                     let message = format!("table reference {named} is ambiguous");
                     return Err(PgError::new(code::AMBIGUOUS_ALIAS, message).at(Some(position)));
                 }
-                self.check_lateral(up, item, position)?;
+                self.check_lateral_reference(up, item, position)?;
                 result = Some((up, index));
             }
             if result.is_some() {
@@ -416,14 +416,14 @@ impl Analyzer<'_> {
     }
 
     /// Rejects a LATERAL reference across a join type that cannot support it.
-    fn check_lateral(&self, up: usize, item: &NamespaceItem, position: usize) -> PgResult<()> {
+    fn check_lateral_reference(&self, up: usize, item: &NamespaceItem, position: usize) -> PgResult<()> {
         if !item.lateral_only || item.lateral_ok {
             return Ok(());
         }
         let name = &item.name;
         let message = format!("invalid reference to FROM-clause entry for table \"{name}\"");
         let error = PgError::new(code::INVALID_COLUMN_REFERENCE, message).at(Some(position));
-        Err(if self.level_up(up).scope.target_rt == Some(item.rt) {
+        Err(if self.level_up(up).scope.target_rt == Some(item.rt_index) {
             error.hint(unreachable_table_hint(name))
         } else {
             error.detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference.")
@@ -433,7 +433,7 @@ impl Analyzer<'_> {
     fn make_column_expr(&mut self, found: ColumnLookup, position: usize) -> PgResult<Expr> {
         let ColumnLookup { levels_up, item_index, column } = found;
         let level = self.level_up(levels_up);
-        let rt = level.scope.items[item_index].rt;
+        let rt = level.scope.items[item_index].rt_index;
         let (attno, ty) = match column {
             ColumnNumber::System(attno) => (attno, system_column_type(attno)),
             ColumnNumber::User(index) => {
@@ -444,7 +444,7 @@ impl Analyzer<'_> {
                 ((index + 1) as i16, level.rtable[rt].columns[index])
             }
         };
-        self.mark_selected(levels_up, rt, attno);
+        self.mark_column_read(levels_up, rt, attno);
         Ok(Expr::Var(make_var(rt, attno, ty, levels_up, Position::from_offset(position))))
     }
 
@@ -463,7 +463,7 @@ impl Analyzer<'_> {
             true
         });
         for (up, rt, attno) in seen {
-            self.mark_selected(up, rt, attno);
+            self.mark_column_read(up, rt, attno);
         }
         value
     }
@@ -477,22 +477,22 @@ impl Analyzer<'_> {
                 values.into_iter().map(|value| self.adjust_outer_value(value, up, position)).collect();
             return Ok(Expr::Row { fields, ty: self.default_column_type(types::RECORD)?, names });
         }
-        let entry = &self.level_up(up).rtable[found.rt];
+        let entry = &self.level_up(up).rtable[found.rt_index];
         // For a function that returns a scalar, the whole-row reference is that scalar.
         if let RteKind::Function { functions, with_ordinality: false } = &entry.kind
             && functions.len() == 1
             && found.row_type == 0
         {
             let ty = entry.columns[0];
-            return Ok(Expr::Var(make_var(found.rt, 1, ty, up, Position::from_offset(position))));
+            return Ok(Expr::Var(make_var(found.rt_index, 1, ty, up, Position::from_offset(position))));
         }
         if found.row_type == 0 {
             let message = format!("relation \"{}\" does not have a composite type", found.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
         }
-        self.mark_selected(up, found.rt, 0);
+        self.mark_column_read(up, found.rt_index, 0);
         let ty = ColumnType { type_oid: found.row_type, typmod: -1, collation: 0 };
-        Ok(Expr::Var(make_var(found.rt, 0, ty, up, Position::from_offset(position))))
+        Ok(Expr::Var(make_var(found.rt_index, 0, ty, up, Position::from_offset(position))))
     }
 
     /// Returns the names and expressions of a namespace item's columns, as `*` expands them (`expandNSItemVars`).
@@ -505,23 +505,24 @@ impl Analyzer<'_> {
                 .map(|(name, value)| (name, self.adjust_outer_value(value, up, position)))
                 .collect();
         }
-        let entry = &self.level_up(up).rtable[found.rt];
+        let entry = &self.level_up(up).rtable[found.rt_index];
         let columns: Vec<(Arc<str>, Expr)> = live_columns(entry)
             .map(|(index, name, ty)| {
-                let var = make_var(found.rt, (index + 1) as i16, ty, up, Position::from_offset(position));
+                let var =
+                    make_var(found.rt_index, (index + 1) as i16, ty, up, Position::from_offset(position));
                 (name.clone(), Expr::Var(var))
             })
             .collect();
         for (_, value) in &columns {
             if let Expr::Var(var) = value {
-                self.mark_selected(up, var.rt, var.attno);
+                self.mark_column_read(up, var.rt, var.attno);
             }
         }
         columns
     }
 
     /// Records that a column is read, for privilege checks (`markVarForSelectPriv`).
-    pub(crate) fn mark_selected(&mut self, up: usize, rt: usize, attno: i16) {
+    pub(crate) fn mark_column_read(&mut self, up: usize, rt: usize, attno: i16) {
         let level = self.level_up_mut(up);
         let rt = match level.rtable[rt].kind {
             // Reading `excluded`, OLD or NEW requires SELECT privilege on the target.

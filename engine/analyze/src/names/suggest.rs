@@ -95,10 +95,14 @@ impl Analyzer<'_> {
             return if is_qualified { error } else { error.hint("Try using a table-qualified name.") };
         }
         let error = error.detail(text);
-        if self.needs_lateral(up, rt) {
+        if self.is_visible_only_with_lateral(up, rt) {
             error.hint("To reference that column, you must mark this subquery with LATERAL.")
         } else if !is_qualified
-            && level.scope.items.iter().any(|item| item.rt == rt && item.rel_visible && !item.cols_visible)
+            && level
+                .scope
+                .items
+                .iter()
+                .any(|item| item.rt_index == rt && item.rel_visible && !item.cols_visible)
         {
             error.hint("To reference that column, you must use a table-qualified name.")
         } else {
@@ -106,14 +110,14 @@ impl Analyzer<'_> {
         }
     }
 
-    fn needs_lateral(&self, up: usize, rt: usize) -> bool {
+    fn is_visible_only_with_lateral(&self, up: usize, rt: usize) -> bool {
         !self.level_up(0).scope.lateral_active
             && self
                 .level_up(up)
                 .scope
                 .items
                 .iter()
-                .any(|item| item.rt == rt && item.lateral_only && item.lateral_ok)
+                .any(|item| item.rt_index == rt && item.lateral_only && item.lateral_ok)
     }
 
     /// Builds the error for a missing FROM entry (`errorMissingRTE`).
@@ -134,12 +138,12 @@ impl Analyzer<'_> {
         if &*alias != name
             && let Some((found_up, item)) = self.find_namespace_item(None, &alias, position)?
             && found_up == up
-            && self.level_up(up).scope.items[item].rt == rt
+            && self.level_up(up).scope.items[item].rt_index == rt
         {
             return Ok(error.hint(format!("Perhaps you meant to reference the table alias \"{alias}\".")));
         }
         let text = unreachable_table_hint(&alias);
-        Ok(match (Behavior::UnreachableNameDetails.is_on(), self.needs_lateral(up, rt)) {
+        Ok(match (Behavior::UnreachableNameDetails.is_on(), self.is_visible_only_with_lateral(up, rt)) {
             (false, _) => error.hint(text),
             (true, false) => error.detail(text),
             (true, true) => {

@@ -118,7 +118,7 @@ impl<'a> RowSecurity<'a> {
         if !policies_apply_to(&self.catalog, role, &table)? {
             return Ok(());
         }
-        self.check_enabled(role, &table)?;
+        self.require_row_security_enabled(role, &table)?;
         self.has_applied_policies = true;
         let command = if is_target { query.command } else { CommandType::Select };
         let policies = ApplicablePolicies {
@@ -137,7 +137,7 @@ impl<'a> RowSecurity<'a> {
         Ok(())
     }
 
-    fn check_enabled(&self, role: Oid, table: &Relation) -> PgResult<()> {
+    fn require_row_security_enabled(&self, role: Oid, table: &Relation) -> PgResult<()> {
         if self.is_enabled {
             return Ok(());
         }

@@ -5,8 +5,8 @@ use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{Expr, Perms, Query, RteKind};
 use crate::references::{policy_references, query_references};
 use crate::relations::view::{PG_CATALOG_NAMESPACE, set_check_as_user, without_position};
-use crate::rewrite::action::insert_select_index;
-use crate::rewrite::{event_keyword, not_supported_error};
+use crate::rewrite::action::insert_select_rt_index;
+use crate::rewrite::{not_supported_error, rule_event_keyword};
 use crate::statements::statement::AnalyzeContext;
 use crate::stored::TreeKind;
 use crate::{equal, visit};
@@ -156,7 +156,7 @@ impl Analyzer<'_> {
         condition: Option<&ast::Expr>,
         actions: &[ast::Statement],
     ) -> PgResult<Rule> {
-        let event = event_keyword(event);
+        let event = rule_event_keyword(event);
         let available = [matches!(event, "UPDATE" | "DELETE"), matches!(event, "UPDATE" | "INSERT")];
         self.in_new_level(|analyzer| {
             let mut rows = Vec::new();
@@ -166,7 +166,7 @@ impl Analyzer<'_> {
                 rows.push(analyzer.add_relation(relation, Some(&alias), Perms::default())?);
             }
             analyzer.current_level().scope.items =
-                rows.iter().filter(|row| available[row.rt]).cloned().collect();
+                rows.iter().filter(|row| available[row.rt_index]).cloned().collect();
             let mut rule = Rule {
                 condition: analyzer.transform_condition(condition, ParseExprKind::Where, "WHERE")?,
                 actions: Vec::new(),
@@ -213,7 +213,7 @@ impl Analyzer<'_> {
 }
 
 /// Returns two flags: whether the rule's action or condition refers to OLD, and whether it refers to NEW.
-pub(crate) fn references_old_and_new(action: &Query, condition: Option<&Expr>) -> [bool; 2] {
+pub(crate) fn old_and_new_usage(action: &Query, condition: Option<&Expr>) -> [bool; 2] {
     [OLD_RT_INDEX, NEW_RT_INDEX].map(|row| {
         visit::any_node_in_query(action, &mut old_or_new_matcher(row, 1))
             || condition.is_some_and(|expr| visit::any_node(expr, &mut old_or_new_matcher(row, 0)))
@@ -228,7 +228,7 @@ fn old_or_new_matcher(row: usize, above: usize) -> impl FnMut(&Expr, usize) -> b
 /// INSERT ... SELECT, or else the action itself. Also returns how many query levels that part lies below the level of
 /// OLD and NEW.
 fn query_to_join(action: &Query) -> (&Query, usize) {
-    match insert_select_index(action).map(|rt| &action.rtable[rt].kind) {
+    match insert_select_rt_index(action).map(|rt| &action.rtable[rt].kind) {
         Some(RteKind::Subquery(select)) => (select, 2),
         _ => (action, 1),
     }
@@ -236,7 +236,7 @@ fn query_to_join(action: &Query) -> (&Query, usize) {
 
 fn check_old_and_new_usage(action: &Query, event: &str, available: [bool; 2]) -> PgResult<()> {
     for (row, word) in [(OLD_RT_INDEX, "OLD"), (NEW_RT_INDEX, "NEW")] {
-        if !available[row] && references_old_and_new(action, None)[row] {
+        if !available[row] && old_and_new_usage(action, None)[row] {
             return Err(PgError::new(
                 code::INVALID_OBJECT_DEFINITION,
                 format!("ON {event} rule cannot use {word}"),

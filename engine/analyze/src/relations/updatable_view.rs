@@ -10,7 +10,7 @@ use crate::query::{
 };
 use crate::relations::rule::EMPTY_EV_QUAL;
 use crate::relations::view::set_check_as_owner;
-use crate::rewrite::{add_qual, event_code};
+use crate::rewrite::{add_qual, rule_event_code};
 use crate::statements::assign::{TargetColumn, make_assignment_entry};
 use crate::statements::partial_assignment::AssignmentPath;
 use crate::visit;
@@ -55,7 +55,7 @@ impl Analyzer<'_> {
             substitute_view_column(node, depth, rt, &step.columns, row_type(view))
         });
         step.remap_on_conflict(query, view);
-        set_base_privileges(query, rt, &step);
+        set_base_relation_privileges(query, rt, &step);
         query.rtable[step.base_rt].security_quals = std::mem::take(&mut query.rtable[rt].security_quals);
         for item in query.jointree.items.iter_mut().filter(|item| **item == FromItem::Rte(rt)) {
             *item = FromItem::Rte(step.base_rt);
@@ -106,7 +106,7 @@ impl Analyzer<'_> {
         let entry = &query.rtable[*from];
         let gone = || PgError::internal(format!("cache lookup failed for relation {}", entry.perms_relid));
         let base_relation = self.catalog.relation_by_oid(entry.perms_relid)?.ok_or_else(gone)?;
-        let base_rt = self.add_relation(&base_relation, None, Perms::default())?.rt;
+        let base_rt = self.add_relation(&base_relation, None, Perms::default())?.rt_index;
         let own = &mut self.current_level().rtable[base_rt];
         own.only = entry.only;
         own.in_from_clause = false;
@@ -145,7 +145,7 @@ impl Analyzer<'_> {
             {
                 Some(given @ Expr::SetToDefault(_)) => *given = value,
                 Some(Expr::Var(var)) if Some(var.rt) == values_rt => {
-                    self.fill_defaults(view, attno, var.rt, var.attno as usize - 1, false)?;
+                    self.fill_values_defaults(view, attno, var.rt, var.attno as usize - 1, false)?;
                 }
                 Some(_) => {}
                 None => {
@@ -218,7 +218,7 @@ impl Analyzer<'_> {
         triggers: bool,
         columns: Vec<i16>,
     ) -> bool {
-        let mut rules = relation.rules.iter().filter(|rule| rule.ev_type == event_code(command));
+        let mut rules = relation.rules.iter().filter(|rule| rule.ev_type == rule_event_code(command));
         if matches!(relation.kind, 'r' | 'p')
             || rules.any(|rule| rule.is_instead && &*rule.ev_qual == EMPTY_EV_QUAL)
             || triggers && has_instead_trigger(relation, command)
@@ -257,7 +257,7 @@ impl ViewMapping {
             visit::rewrite(&mut entry.expr, 0, &mut |node, depth| {
                 let Expr::Var(var) = *node else { return true };
                 if var.levels_up == depth && query.rtable[var.rt].is_old_or_new() {
-                    redirection.substitute(node, depth, var.rt);
+                    redirection.rewrite_old_new_reference(node, depth, var.rt);
                 }
                 false
             });
@@ -302,7 +302,7 @@ impl ViewMapping {
 
 /// Sets the privileges that a view's owner needs on its base relation. These are the privileges that the statement
 /// needs on the view, plus read access to the columns that the view reads.
-fn set_base_privileges(query: &mut Query, view_rt: usize, step: &ViewMapping) {
+fn set_base_relation_privileges(query: &mut Query, view_rt: usize, step: &ViewMapping) {
     let view = &query.rtable[view_rt];
     let changed = [&view.modified_columns, &view.also_updated]
         .map(|columns| columns.iter().filter_map(|attno| step.base_column(*attno).ok()).collect());
@@ -361,7 +361,7 @@ pub(crate) fn change_var_rt(expr: &mut Expr, from: usize, to: usize) {
 
 /// Returns three flags: whether a relation, or one of its columns, supports UPDATE, INSERT and DELETE. If `triggers` is
 /// set, an INSTEAD OF trigger counts as support.
-pub fn supported_commands(
+pub fn supported_dml_commands(
     relation: &Relation,
     column: Option<i16>,
     triggers: bool,

@@ -44,7 +44,7 @@ impl Analyzer<'_> {
         }
         set_check_as_owner(view, &mut query);
         let mut item = self.add_subquery(*query, &view.name, alias, false)?;
-        let entry = &mut self.current_level().rtable[item.rt];
+        let entry = &mut self.current_level().rtable[item.rt_index];
         entry.perms_relid = view.oid;
         entry.security_barrier = view.boolean_option("security_barrier") == Some(true);
         entry.required_perms = Perms::SELECT;

@@ -97,7 +97,7 @@ fn replace_columns(expr: &mut Expr, value: &dyn Fn(i16, ColumnType) -> Option<Ex
 
 /// Checks that a virtual column uses only built-in types and functions. Its expression runs as the user who reads the
 /// table, so it must not reach code that the table's owner controls.
-pub(crate) fn check_built_in(
+pub(crate) fn check_uses_only_built_ins(
     column: &Attribute,
     expr: &Expr,
     position: usize,

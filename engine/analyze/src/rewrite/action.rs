@@ -8,7 +8,7 @@ use crate::names::scope::{TABLEOID_ATTNO, make_var};
 use crate::query::{
     ColumnType, CommandType, Expr, FromItem, Position, Query, RangeTblEntry, RteKind, TargetEntry,
 };
-use crate::relations::rule::{NEW_RT_INDEX, references_old_and_new};
+use crate::relations::rule::{NEW_RT_INDEX, old_and_new_usage};
 use crate::relations::updatable_view::{row_type, substitute_view_column};
 use crate::statements::assign::column_type;
 use crate::types::coerce::make_const;
@@ -95,9 +95,9 @@ impl Analyzer<'_> {
         relation: &Relation,
     ) -> PgResult<Query> {
         let mut statement = statement.clone();
-        let reads_rows = references_old_and_new(&action, condition).contains(&true);
+        let reads_rows = old_and_new_usage(&action, condition).contains(&true);
         // INSERT ... SELECT joins inside its SELECT, below any grouping and limits.
-        let source = insert_select_index(&action);
+        let source = insert_select_rt_index(&action);
         let depth = usize::from(source.is_some());
         let host = match source {
             None => &mut action,
@@ -117,10 +117,10 @@ impl Analyzer<'_> {
             reads_rows,
             relation,
         )?;
-        check_action_joinable(host, &statement, depth)?;
-        check_multiple_assignments(host, &rows, depth + 1)?;
+        check_action_can_join_statement(host, &statement, depth)?;
+        reject_new_from_multi_assign(host, &rows, depth + 1)?;
         visit::rewrite_query(host, 0, &mut |node, inner| rows.replace_reference(node, inner, depth + 1));
-        mark_lateral(host);
+        mark_old_new_readers_lateral(host);
         let entries = (host.rtable.len()..).zip(&statement.rtable);
         let versions = entries
             .filter(|(_, entry)| entry.is_old_or_new())
@@ -184,7 +184,7 @@ impl Analyzer<'_> {
 }
 
 /// Range-table index of the SELECT in an INSERT ... SELECT that is not yet rewritten.
-pub(crate) fn insert_select_index(query: &Query) -> Option<usize> {
+pub(crate) fn insert_select_rt_index(query: &Query) -> Option<usize> {
     match (query.command, query.jointree.items.as_slice()) {
         (CommandType::Insert, [FromItem::Rte(rt)])
             if matches!(query.rtable[*rt].kind, RteKind::Subquery(_)) =>
@@ -231,7 +231,7 @@ fn offset_range_table(statement: &mut Query, host: &Query) {
     });
 }
 
-fn check_action_joinable(host: &Query, statement: &Query, depth: usize) -> PgResult<()> {
+fn check_action_can_join_statement(host: &Query, statement: &Query, depth: usize) -> PgResult<()> {
     if host.set_operation.is_some()
         && (!statement.jointree.items.is_empty() || statement.jointree.quals.is_some())
     {
@@ -254,7 +254,7 @@ fn check_action_joinable(host: &Query, statement: &Query, depth: usize) -> PgRes
     Ok(())
 }
 
-fn check_multiple_assignments(host: &Query, rows: &OldNewReplacements, above: usize) -> PgResult<()> {
+fn reject_new_from_multi_assign(host: &Query, rows: &OldNewReplacements, above: usize) -> PgResult<()> {
     let reads_part = visit::any_node_in_query(host, &mut |node, depth| match node {
         Expr::Var(var) if var.levels_up == depth + above && var.rt == NEW_RT_INDEX && var.attno > 0 => {
             crate::statements::update::as_multi_assign_subquery(&rows.new_values[var.attno as usize - 1])
@@ -269,7 +269,7 @@ fn check_multiple_assignments(host: &Query, rows: &OldNewReplacements, above: us
 
 /// Marks as LATERAL the FROM items of a rule action that referred to OLD or NEW. After substitution, those references
 /// point to other FROM items of the same query.
-fn mark_lateral(host: &mut Query) {
+fn mark_old_new_readers_lateral(host: &mut Query) {
     let beside = |above| move |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth + above);
     for entry in &mut host.rtable {
         entry.lateral |= match &entry.kind {
@@ -323,7 +323,7 @@ fn rewrite_returning(
             if let Expr::Var(var) = *node
                 && let Some(row) = moved(var.rt).filter(|_| var.levels_up == inner)
             {
-                redirection.substitute(node, inner, row);
+                redirection.rewrite_old_new_reference(node, inner, row);
                 return false;
             }
             substitute_view_column(node, inner, rows.target_rt, &columns, rows.row_type)

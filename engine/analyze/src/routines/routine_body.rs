@@ -24,7 +24,8 @@ impl RoutineBody {
     /// Fails if a constant cannot be serialized.
     pub fn serialize(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
         let returns: Vec<bool> = self.statements.iter().map(|(_, is_return)| *is_return).collect();
-        let mut parts = vec![stored::serialize_tree(TreeKind::Body, &(self.is_atomic, returns), catalog)?];
+        let mut parts =
+            vec![stored::serialize_tree(TreeKind::RoutineBody, &(self.is_atomic, returns), catalog)?];
         for (query, _) in &self.statements {
             parts.push(stored::serialize_query(query, catalog)?);
         }
@@ -85,7 +86,8 @@ impl RoutineBody {
         }
         let (mut analyzer, parts) = (context.into_analyzer(), split_expressions(text));
         analyzer.allows_view_cycles = true;
-        let (is_atomic, returns): (bool, Vec<bool>) = analyzer.read_stored(TreeKind::Body, &parts[0])?;
+        let (is_atomic, returns): (bool, Vec<bool>) =
+            analyzer.read_stored(TreeKind::RoutineBody, &parts[0])?;
         let read = |(part, is_return): (&Arc<str>, bool)| {
             Ok((analyzer.read_stored(TreeKind::Query, part)?, is_return))
         };

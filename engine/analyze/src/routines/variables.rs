@@ -111,7 +111,7 @@ impl Analyzer<'_> {
         let item = self.transform_range_function(rows);
         self.params.names = names;
         let item = item?;
-        if let RteKind::Function { functions, .. } = &mut self.current_level().rtable[item.rt].kind
+        if let RteKind::Function { functions, .. } = &mut self.current_level().rtable[item.rt_index].kind
             && let Expr::Call(call) = &mut functions[0].call
         {
             call.name = TRANSITION_TABLE_CALL_NAME.into();

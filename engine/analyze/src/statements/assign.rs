@@ -49,8 +49,8 @@ impl Analyzer<'_> {
             _ => {}
         }
         let item = self.add_relation(&relation, name.alias.as_ref(), perms)?;
-        self.current_level().rtable[item.rt].only = !name.inherit;
-        self.current_level().scope.target_rt = Some(item.rt);
+        self.current_level().rtable[item.rt_index].only = !name.inherit;
+        self.current_level().scope.target_rt = Some(item.rt_index);
         Ok((relation, item))
     }
 

@@ -12,7 +12,7 @@ impl Analyzer<'_> {
             self.transform_with_clause(with)?;
         }
         let (relation, target) = self.open_target_table(&raw.relation, Perms::DELETE)?;
-        let rt = target.rt;
+        let rt = target.rt_index;
         let items = self.transform_from_with_target(target, &raw.using)?;
         let quals = self.transform_where_or_current_of(raw.where_clause.as_ref(), &relation, rt)?;
         let returning = self.transform_returning(&raw.returning)?;

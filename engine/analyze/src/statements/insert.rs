@@ -38,13 +38,13 @@ impl Analyzer<'_> {
             let none = Self::null_for_column(&relation.desc.attrs[column.attno as usize - 1]);
             assigned.push(make_assignment_entry(column, self.assign_part(none, &column.path, value)?));
         }
-        let entry = &mut self.current_level().rtable[target.rt];
+        let entry = &mut self.current_level().rtable[target.rt_index];
         entry.modified_columns.extend(assigned.iter().map(|entry| entry.target_attno));
         // The remaining clauses see only the target table, not a rule's OLD and NEW.
         if self.levels[0].scope.has_rule_old_and_new && self.is_top_level() {
             self.levels[0].scope.items.clear();
         }
-        let rt = target.rt;
+        let rt = target.rt_index;
         self.current_level().scope.items = vec![target];
         let on_conflict = match &raw.on_conflict {
             Some(conflict) => Some(self.transform_on_conflict(conflict, &relation, rt)?),
@@ -72,7 +72,7 @@ impl Analyzer<'_> {
                 .target_list
                 .push(make_assignment_entry(column, Expr::Param { number: column.attno as usize, ty }));
         }
-        query.result_relation = Some(target.rt);
+        query.result_relation = Some(target.rt_index);
         Ok(query)
     }
 
@@ -224,8 +224,8 @@ impl Analyzer<'_> {
         let names = (1..=used.len()).map(|n| format!("column{n}").into()).collect();
         let item =
             self.add_range_table_entry(RteKind::Values(lists), &Arc::from("*VALUES*"), names, types, None)?;
-        let values = self.entry_vars(item.rt).into_iter().map(|value| (value, 0)).collect();
-        Ok(InsertSource { values, from_item: Some(FromItem::Rte(item.rt)) })
+        let values = self.entry_vars(item.rt_index).into_iter().map(|value| (value, 0)).collect();
+        Ok(InsertSource { values, from_item: Some(FromItem::Rte(item.rt_index)) })
     }
 
     /// Analyzes the query of INSERT ... SELECT, and adds it to the range table as a subquery.
@@ -251,7 +251,7 @@ impl Analyzer<'_> {
                 value
             } else {
                 Expr::Var(make_var(
-                    item.rt,
+                    item.rt_index,
                     (index + 1) as i16,
                     value.ty(),
                     0,
@@ -306,7 +306,7 @@ impl Analyzer<'_> {
                 given.map(|entry| entry.expr.clone())
             };
             if let (Some(rt), Some(column)) = (values_rt, values_column) {
-                self.fill_defaults(relation, attno, rt, column, defaults)?;
+                self.fill_values_defaults(relation, attno, rt, column, defaults)?;
             }
             if let Some(value) = value {
                 let column = TargetColumn {
@@ -336,7 +336,7 @@ impl Analyzer<'_> {
 
     /// Replaces DEFAULT in a column of VALUES with the column's default (`rewriteValuesRTE`). If `unused` is set,
     /// DEFAULT becomes NULL instead.
-    pub(crate) fn fill_defaults(
+    pub(crate) fn fill_values_defaults(
         &mut self,
         relation: &Relation,
         attno: i16,

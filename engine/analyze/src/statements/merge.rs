@@ -59,7 +59,7 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(detail));
         }
         let (relation, target) = self.open_target_table(&raw.relation, perms)?;
-        let rt = target.rt;
+        let rt = target.rt_index;
         let mut items = self.transform_from_clause(std::slice::from_ref(&raw.source))?;
         let source = items.pop().ok_or_else(|| PgError::internal("MERGE has a source"))?;
         if self.current_level().scope.items.iter().any(|item| item.rel_visible && item.name == target.name) {
@@ -75,8 +75,8 @@ impl Analyzer<'_> {
             // In a NOT MATCHED clause, the side that has no row is not visible.
             self.current_level().scope.items.retain(|item| match when.kind {
                 MatchKind::Matched => true,
-                MatchKind::NotMatchedBySource => item.rt == rt,
-                MatchKind::NotMatchedByTarget => item.rt != rt,
+                MatchKind::NotMatchedBySource => item.rt_index == rt,
+                MatchKind::NotMatchedByTarget => item.rt_index != rt,
             });
             steps.push(self.transform_merge_when_clause(when, &relation, rt)?);
             self.current_level().scope.items.clone_from(&all);
@@ -89,7 +89,7 @@ impl Analyzer<'_> {
             Vec::new(),
             None,
         )?;
-        self.current_level().rtable[join.rt].in_from_clause = false;
+        self.current_level().rtable[join.rt_index].in_from_clause = false;
         // Use an outer join only if some WHEN clause handles the unmatched rows.
         let has = |kind| steps.iter().any(|step| step.kind == kind);
         let kind = match (has(MatchKind::NotMatchedByTarget), has(MatchKind::NotMatchedBySource)) {
@@ -103,7 +103,7 @@ impl Analyzer<'_> {
             left: Box::new(source),
             right: Box::new(FromItem::Rte(rt)),
             quals,
-            rt: join.rt,
+            rt: join.rt_index,
             using: Vec::new(),
         };
         let mut query = self.build_query_from_level(CommandType::Merge, TargetList::default());

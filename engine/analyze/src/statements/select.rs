@@ -14,7 +14,7 @@ impl Analyzer<'_> {
     pub(crate) fn transform_sublink_query(&mut self, query: &ast::Query) -> PgResult<Query> {
         // In a policy or a rule's condition, the subquery has no enclosing statement.
         match self.using_rules {
-            UsingRules::Idle => {
+            UsingRules::NoStatement => {
                 self.with_legacy_using_fallback(|analyzer| analyzer.transform_sublink_query(query))
             }
             _ => self.in_new_level(|analyzer| {
@@ -110,7 +110,7 @@ impl Analyzer<'_> {
         result.limit_offset = limit_offset;
         result.limit_count = limit_count;
         result.with_ties = query.limit.with_ties;
-        self.merge_windows(&mut result)?;
+        self.merge_identical_windows(&mut result)?;
         for locking in &query.locking {
             self.transform_locking_clause(&mut result, locking)?;
         }
@@ -170,7 +170,7 @@ impl Analyzer<'_> {
             columns,
             None,
         )?;
-        self.current_level().rtable[item.rt].lateral = lateral;
+        self.current_level().rtable[item.rt_index].lateral = lateral;
         let from = crate::clauses::from::AnalyzedFromItem::from_namespace_item(item);
         self.current_level().scope.items.extend(from.namespace);
         let mut targets = TargetList::default();

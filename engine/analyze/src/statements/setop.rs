@@ -222,8 +222,8 @@ impl Analyzer<'_> {
     fn add_set_op_leaf(&mut self, leaf: Query) -> PgResult<usize> {
         let name: Arc<str> = format!("*SELECT* {}", self.current_level().rtable.len() + 1).into();
         let item = self.add_subquery(leaf, &name, None, false)?;
-        self.current_level().rtable[item.rt].in_from_clause = false;
-        Ok(item.rt)
+        self.current_level().rtable[item.rt_index].in_from_clause = false;
+        Ok(item.rt_index)
     }
 
     /// Coerces one input of a set operation to the operation's result column types.

@@ -22,7 +22,7 @@ impl Analyzer<'_> {
             self.transform_with_clause(with)?;
         }
         let (relation, target) = self.open_target_table(&raw.relation, Perms::UPDATE)?;
-        let rt = target.rt;
+        let rt = target.rt_index;
         let items = self.transform_from_with_target(target, &raw.from)?;
         let quals = self.transform_where_or_current_of(raw.where_clause.as_ref(), &relation, rt)?;
         let returning = self.transform_returning(&raw.returning)?;
@@ -42,7 +42,7 @@ impl Analyzer<'_> {
         mut target: crate::names::scope::NamespaceItem,
         from: &[ast::TableRef],
     ) -> PgResult<Vec<FromItem>> {
-        let rt = target.rt;
+        let rt = target.rt_index;
         (target.lateral_only, target.lateral_ok) = (true, false);
         self.current_level().scope.items.push(target);
         let mut items = vec![FromItem::Rte(rt)];

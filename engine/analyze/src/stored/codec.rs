@@ -25,8 +25,8 @@ pub(crate) enum TreeKind {
     Expression,
     Query,
     RuleActions,
-    Body,
-    Bound,
+    RoutineBody,
+    PartitionBound,
 }
 
 impl TreeKind {
@@ -35,8 +35,8 @@ impl TreeKind {
             TreeKind::Expression => "expression",
             TreeKind::Query => "query",
             TreeKind::RuleActions => "actions",
-            TreeKind::Body => "body",
-            TreeKind::Bound => "bound",
+            TreeKind::RoutineBody => "body",
+            TreeKind::PartitionBound => "bound",
         }
     }
 

@@ -12,7 +12,7 @@ use crate::query::TargetEntry;
 use std::sync::Arc;
 
 const ENVELOPE_PREFIX: &str = "({QUERY :targetList ";
-const TREE_LABEL: &str = " :tree ";
+const TREE_FIELD_LABEL: &str = " :tree ";
 const ENVELOPE_SUFFIX: &str = "})";
 
 /// Wraps a stored tree in the PostgreSQL-style node text used in `pg_rewrite.ev_action`, unless it is already wrapped.
@@ -25,7 +25,7 @@ pub fn wrap_in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
             format!("{{TARGETENTRY :resno {number} :resorigtbl {table} :resorigcol {column} :resjunk false}}")
         }));
     let list = if entries.is_empty() { "<>".into() } else { format!("({})", entries.join(" ")) };
-    let (mut out, mut in_string) = (format!("{ENVELOPE_PREFIX}{list}{TREE_LABEL}"), false);
+    let (mut out, mut in_string) = (format!("{ENVELOPE_PREFIX}{list}{TREE_FIELD_LABEL}"), false);
     for letter in tree.chars() {
         in_string ^= letter == '"';
         match letter {
@@ -40,7 +40,7 @@ pub fn wrap_in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
 /// wrapper if there is one.
 pub(super) fn extract_tree(stored: &str) -> Option<&str> {
     strip_braces(stored).or_else(|| {
-        stored.strip_prefix(ENVELOPE_PREFIX)?.split_once(TREE_LABEL)?.1.strip_suffix(ENVELOPE_SUFFIX)
+        stored.strip_prefix(ENVELOPE_PREFIX)?.split_once(TREE_FIELD_LABEL)?.1.strip_suffix(ENVELOPE_SUFFIX)
     })
 }
 

@@ -90,7 +90,7 @@ impl Node for Query {
             inner.expect('(')?;
             let (ctes, entries) = (inner.read_field("ctes")?, inner.read_field("rtable")?);
             inner.expect(')')?;
-            let mut query = read_clauses(&mut inner)?;
+            let mut query = read_query_fields(&mut inner)?;
             query.ctes = ctes;
             remaining_text = &remaining_text[remaining_text.len() - inner.remaining_text.len()..];
             analyzer.restore_range_table(&mut query, entries).map(|()| query)
@@ -101,7 +101,7 @@ impl Node for Query {
 }
 
 #[inline(never)]
-fn read_clauses(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
+fn read_query_fields(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
     <Query as StoredFields>::read(reader).map(Box::new)
 }
 
@@ -114,11 +114,11 @@ impl Node for Cte {
     /// the current nesting depth.
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
         let (before, index) = (reader.analyzer.depth, reader.analyzer.current_level().cte_depths.len());
-        reader.analyzer.depth.deepest = before.current;
+        reader.analyzer.depth.max_reached = before.current;
         let cte = StoredFields::read(reader)?;
-        let deepest = reader.analyzer.depth.deepest;
+        let deepest = reader.analyzer.depth.max_reached;
         reader.analyzer.current_level().cte_depths.splice(index.., [deepest - before.current]);
-        reader.analyzer.depth.deepest = deepest.max(before.deepest);
+        reader.analyzer.depth.max_reached = deepest.max(before.max_reached);
         Ok(cte)
     }
 }
@@ -277,7 +277,7 @@ impl Analyzer<'_> {
         }
         query.rtable = std::mem::take(&mut self.current_level().rtable);
         for rt in 0..query.rtable.len() {
-            let grown = self.restore_function_columns(&mut query.rtable[rt], &joins)?;
+            let grown = self.refresh_function_columns(&mut query.rtable[rt], &joins)?;
             for &(last, added) in &grown {
                 // Shift the columns of later functions, and the ordinality column, to follow the new fields.
                 let shift =
@@ -297,9 +297,9 @@ impl Analyzer<'_> {
                 preserve_whole_row_fields(query, rt, &grown);
             }
         }
-        restore_joins(query, &origins);
+        refresh_join_columns(query, &origins);
         crate::clauses::returning::sync_old_and_new_columns(query);
-        crate::expressions::column_compression::refresh_column_names(query);
+        crate::expressions::column_compression::refresh_compression_column_names(query);
         if let Some(conflict) = &mut query.on_conflict
             && let Some(target) = &conflict.target
             && let Some(constraint) = self.catalog.constraint_by_oid(target.constraint)?
@@ -385,7 +385,7 @@ impl Analyzer<'_> {
 
     /// Updates the columns of functions in FROM to the current fields of their composite result types. Returns one
     /// entry for each function that gained columns: the attribute number that the new columns follow, and their count.
-    fn restore_function_columns(
+    fn refresh_function_columns(
         &self,
         entry: &mut RangeTblEntry,
         joins: &QueryJoins<'_>,
@@ -393,7 +393,7 @@ impl Analyzer<'_> {
         let (mut first, mut grown) = (0, Vec::new());
         let RteKind::Function { functions, .. } = &mut entry.kind else { return Ok(grown) };
         for function in functions {
-            if let Some(desc) = result_desc(function, self.catalog)? {
+            if let Some(desc) = composite_result_desc(function, self.catalog)? {
                 let places = first..first + function.columns.len();
                 let names = joins.restore_column_names(
                     &entry.column_names[places.clone()],
@@ -420,7 +420,7 @@ fn require_relation(catalog: CatalogView<'_>, oid: Oid) -> PgResult<Arc<Relation
 }
 
 /// The fields of the named composite type that a function returns, if it returns one.
-fn result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> PgResult<Option<TupleDesc>> {
+fn composite_result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> PgResult<Option<TupleDesc>> {
     let base = catalog.base_type(function.call.ty().type_oid, -1)?.0;
     let is_named = base != types::RECORD && catalog.require_type_info(base)?.typtype == 'c';
     is_named.then(|| catalog.composite_desc(base)).transpose()
@@ -428,7 +428,7 @@ fn result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> PgResult<O
 
 /// Updates the columns of joins to match the current columns of their inputs. In an aliased join, existing columns keep
 /// their names and all names are made unique.
-fn restore_joins(query: &mut Query, origins: &[(usize, Vec<SourceColumn>)]) {
+fn refresh_join_columns(query: &mut Query, origins: &[(usize, Vec<SourceColumn>)]) {
     let from = std::mem::take(&mut query.jointree);
     let joins = QueryJoins::collect(&from);
     for &(item, rt, merged) in &joins.items {

@@ -18,7 +18,7 @@ impl Call {
 
     /// Replaces the arguments that were supplied by defaults with typed NULLs. The default values are part of the
     /// function's definition, which may be replaced later.
-    pub(crate) fn clear_defaults(&mut self) {
+    pub(crate) fn replace_default_args_with_nulls(&mut self) {
         for at in self.defaulted_arg_indexes() {
             self.args[at] = Expr::Const { value: Datum::Null, ty: self.args[at].ty() };
         }
@@ -31,7 +31,7 @@ impl Node for Call {
             return StoredFields::write(self, writer);
         }
         let mut call = self.clone();
-        call.clear_defaults();
+        call.replace_default_args_with_nulls();
         StoredFields::write(&call, writer)
     }
 
@@ -60,7 +60,7 @@ impl Node for Expr {
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
         let mut expr = StoredFields::read(reader)?;
-        reader.analyzer.refresh_node(&mut expr).map(|()| expr)
+        reader.analyzer.refresh_expr_node(&mut expr).map(|()| expr)
     }
 }
 
@@ -68,7 +68,7 @@ impl Analyzer<'_> {
     fn refresh_call(&mut self, call: &mut Call) -> PgResult<()> {
         // SQL/XML and SQL/JSON calls have no catalog entry.
         if call.proc_oid == 0 {
-            call.function = crate::expressions::json::foldable_function(&call.name);
+            call.function = crate::expressions::json::foldable_json_function(&call.name);
             return Ok(());
         }
         let proc = self.require_proc(call.proc_oid)?;
@@ -89,8 +89,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    fn refresh_node(&mut self, expr: &mut Expr) -> PgResult<()> {
-        if let Some(row) = crate::types::parent_row::parent_conversion_input(expr)
+    fn refresh_expr_node(&mut self, expr: &mut Expr) -> PgResult<()> {
+        if let Some(row) = crate::types::parent_row::child_row_of_parent_cast(expr)
             && self.row_type_descends_from(row.ty().type_oid, expr.ty().type_oid)?
         {
             *expr = self.convert_to_parent_row(row.clone(), expr.ty().type_oid)?;

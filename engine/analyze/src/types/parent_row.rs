@@ -54,7 +54,7 @@ impl Analyzer<'_> {
 
 /// If `expr` converts a child table's row to a parent table's row type, returns the child's row. The conversion is
 /// recognized by its ROW node, because only here does a ROW node have both a named type and field names.
-pub fn parent_conversion_input(expr: &Expr) -> Option<&Expr> {
+pub fn child_row_of_parent_cast(expr: &Expr) -> Option<&Expr> {
     let Expr::Case { whens, otherwise, .. } = expr else { return None };
     match (&whens[..], &**otherwise) {
         ([(Expr::IsNull { arg, .. }, _)], Expr::Row { ty, names, .. })

@@ -12,11 +12,11 @@ struct PolymorphicTypes {
     /// The type resolved for ANYELEMENT, or 0 if it is not known yet.
     element: Oid,
     /// The type resolved for ANYARRAY, or 0 if no argument determines it.
-    array: Oid,
+    array_type: Oid,
     /// The type resolved for ANYRANGE, or 0 if no argument determines it.
     range: Oid,
     /// The type resolved for ANYMULTIRANGE, or 0 if no argument determines it.
-    multirange: Oid,
+    multirange_type: Oid,
     /// Whether any parameter is of the ANYELEMENT family.
     has_element_family: bool,
     /// The argument types from which the common ANYCOMPATIBLE type is selected.
@@ -24,7 +24,7 @@ struct PolymorphicTypes {
     /// Whether any parameter is of the ANYCOMPATIBLE family.
     has_compatible_family: bool,
     /// The type resolved for ANYCOMPATIBLE.
-    compatible: Oid,
+    compatible_type: Oid,
     /// The type resolved for ANYCOMPATIBLERANGE, or 0 if no argument determines it.
     compatible_range: Oid,
     /// The type resolved for ANYCOMPATIBLEMULTIRANGE, or 0 if no argument determines it.
@@ -55,7 +55,7 @@ impl Analyzer<'_> {
         }
         let mut found = self.infer_polymorphic_types(actual, declared)?;
         // Statistics catalogs have columns of type anyarray, which keep that type.
-        if found.has_element_family && found.element == 0 && found.array != types::ANYARRAY {
+        if found.has_element_family && found.element == 0 && found.array_type != types::ANYARRAY {
             return Err(mismatch_error(
                 "could not determine polymorphic type because input has type unknown".into(),
             ));
@@ -68,8 +68,8 @@ impl Analyzer<'_> {
             return Err(mismatch_error(message.into()));
         }
         let needs_array = |oid: Oid| oid == types::ANYARRAY;
-        if found.array == 0 && (needs_array(result) || declared.iter().any(|oid| needs_array(*oid))) {
-            found.array = self.array_type_for(found.element)?;
+        if found.array_type == 0 && (needs_array(result) || declared.iter().any(|oid| needs_array(*oid))) {
+            found.array_type = self.array_type_for(found.element)?;
         }
         if found.compatible_range == 0 {
             // A range type cannot be inferred from the other types. Report it first, wherever it is declared.
@@ -87,9 +87,9 @@ impl Analyzer<'_> {
     fn concrete_type_for(&self, found: &PolymorphicTypes, generic: Oid) -> PgResult<Oid> {
         match generic {
             types::ANYELEMENT | types::ANYNONARRAY | types::ANYENUM => Ok(found.element),
-            types::ANYARRAY => Ok(found.array),
-            types::ANYCOMPATIBLE | types::ANYCOMPATIBLENONARRAY => Ok(found.compatible),
-            types::ANYCOMPATIBLEARRAY => self.array_type_for(found.compatible),
+            types::ANYARRAY => Ok(found.array_type),
+            types::ANYCOMPATIBLE | types::ANYCOMPATIBLENONARRAY => Ok(found.compatible_type),
+            types::ANYCOMPATIBLEARRAY => self.array_type_for(found.compatible_type),
             types::ANYRANGE if found.range != 0 => Ok(found.range),
             types::ANYMULTIRANGE if found.range != 0 => self.multirange_type_for(found.range),
             types::ANYCOMPATIBLERANGE if found.compatible_range != 0 => Ok(found.compatible_range),
@@ -118,11 +118,11 @@ impl Analyzer<'_> {
         for (&actual, &declared) in actual.iter().zip(declared) {
             self.record_argument_type(&mut found, actual, declared)?;
         }
-        if found.array != 0 && found.array != types::ANYARRAY {
-            let element = self.array_element_type(found.array, types::ANYARRAY)?;
+        if found.array_type != 0 && found.array_type != types::ANYARRAY {
+            let element = self.array_element_type(found.array_type, types::ANYARRAY)?;
             self.unify_element_type(&mut found.element, element, "anyarray")?;
         }
-        self.infer_range_type(&mut found.range, found.multirange, "anyrange", "anymultirange")?;
+        self.infer_range_type(&mut found.range, found.multirange_type, "anyrange", "anymultirange")?;
         if found.range != 0 {
             let bound = self.range_subtype(found.range, "anyrange")?;
             self.unify_element_type(&mut found.element, bound, "anyrange")?;
@@ -134,19 +134,21 @@ impl Analyzer<'_> {
             // Ranges are never cast, so the other arguments must be coerced to the range's subtype.
             let bound = self.range_subtype(found.compatible_range, "anycompatiblerange")?;
             found.compatible_inputs.push(bound);
-            found.compatible = self.common_type_from_oids(&found.compatible_inputs)?;
-            if found.compatible != bound {
+            found.compatible_type = self.common_type_from_oids(&found.compatible_inputs)?;
+            if found.compatible_type != bound {
                 return Err(mismatch_error(format!(
                     "anycompatiblerange type {} does not match anycompatible type {}",
                     self.type_name(found.compatible_range)?,
-                    self.type_name(found.compatible)?
+                    self.type_name(found.compatible_type)?
                 )));
             }
         } else if found.has_compatible_family {
-            found.compatible = self.common_type_from_oids(&found.compatible_inputs)?;
+            found.compatible_type = self.common_type_from_oids(&found.compatible_inputs)?;
         }
-        if declared.contains(&types::ANYCOMPATIBLENONARRAY) && self.type_info(found.compatible)?.is_array() {
-            let name = self.type_name(found.compatible)?;
+        if declared.contains(&types::ANYCOMPATIBLENONARRAY)
+            && self.type_info(found.compatible_type)?.is_array()
+        {
+            let name = self.type_name(found.compatible_type)?;
             return Err(mismatch_error(format!(
                 "type matched to anycompatiblenonarray is an array type: {name}"
             )));
@@ -224,7 +226,7 @@ impl Analyzer<'_> {
             }
             types::ANYARRAY => {
                 let actual = self.catalog.base_type(actual, -1)?.0;
-                self.unify_argument_type(&mut found.array, actual, "anyarray")
+                self.unify_argument_type(&mut found.array_type, actual, "anyarray")
             }
             types::ANYRANGE => {
                 let actual = self.catalog.base_type(actual, -1)?.0;
@@ -241,7 +243,7 @@ impl Analyzer<'_> {
             }
             types::ANYMULTIRANGE => {
                 let actual = self.catalog.base_type(actual, -1)?.0;
-                self.unify_argument_type(&mut found.multirange, actual, "anymultirange")
+                self.unify_argument_type(&mut found.multirange_type, actual, "anymultirange")
             }
             types::ANYCOMPATIBLERANGE => {
                 let actual = self.catalog.base_type(actual, -1)?.0;

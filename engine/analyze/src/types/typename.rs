@@ -110,7 +110,7 @@ impl Analyzer<'_> {
         }
         let mut words = Vec::with_capacity(name.typmods.len());
         for modifier in &name.typmods {
-            words.push(Datum::text(modifier_text(modifier).ok_or_else(|| {
+            words.push(Datum::text(type_modifier_text(modifier).ok_or_else(|| {
                 PgError::new(code::SYNTAX_ERROR, "type modifiers must be simple constants or identifiers")
                     .at(Some(name.pos))
             })?));
@@ -127,7 +127,7 @@ impl Analyzer<'_> {
     }
 }
 
-fn modifier_text(expr: &ast::Expr) -> Option<String> {
+fn type_modifier_text(expr: &ast::Expr) -> Option<String> {
     match expr {
         ast::Expr::Literal { value, .. } => match value {
             ast::Literal::Integer(number) => Some(number.to_string()),
@@ -138,7 +138,7 @@ fn modifier_text(expr: &ast::Expr) -> Option<String> {
             Some(column.parts[0].name.to_string())
         }
         ast::Expr::Op(op) if op.left.is_none() && &*op.name.symbol == "-" => {
-            modifier_text(&op.right).map(|text| format!("-{text}"))
+            type_modifier_text(&op.right).map(|text| format!("-{text}"))
         }
         _ => None,
     }

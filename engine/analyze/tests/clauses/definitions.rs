@@ -14,7 +14,8 @@ const SEARCH_PATH: [Oid; 2] = [schema::PG_CATALOG, schema::PUBLIC];
 const C_COLLATION: Oid = 950;
 
 fn with_context<T>(catalog: &MemoryCatalog, pretty: bool, ask: impl Fn(DeparseContext<'_>) -> T) -> T {
-    let env = CatalogEnv { catalog, path: &SEARCH_PATH, base_env: PlainEnv::new(Settings::default(), 0) };
+    let env =
+        CatalogEnv { catalog, search_path: &SEARCH_PATH, base_env: PlainEnv::new(Settings::default(), 0) };
     ask(DeparseContext { catalog: catalog.view(), env: &env, search_path: &SEARCH_PATH, pretty })
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub struct CatalogEnv<'a> {
     pub catalog: &'a MemoryCatalog,
-    pub path: &'a [Oid],
+    pub search_path: &'a [Oid],
     pub base_env: PlainEnv,
 }
 
@@ -42,13 +42,13 @@ impl Env for CatalogEnv<'_> {
         Ok(())
     }
     fn reg_lookup(&self, kind: RegKind, text: &str) -> PgResult<Option<Oid>> {
-        self.catalog.view().resolve_reg_name(kind, text, self.path)
+        self.catalog.view().resolve_reg_name(kind, text, self.search_path)
     }
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
-        self.catalog.view().format_reg_name(kind, oid, self.path)
+        self.catalog.view().format_reg_name(kind, oid, self.search_path)
     }
     fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String> {
-        self.catalog.view().format_type(oid, (typmod >= 0).then_some(typmod), self.path)
+        self.catalog.view().format_type(oid, (typmod >= 0).then_some(typmod), self.search_path)
     }
     fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {
         self.base_env.with_random(draw);

@@ -35,7 +35,7 @@ pub fn analyze_with_search_path(
     sql: &str,
     search_path: &[Oid],
 ) -> PgResult<(Query, Params)> {
-    let env = CatalogEnv { catalog, path: search_path, base_env: PlainEnv::new(Settings::default(), 0) };
+    let env = CatalogEnv { catalog, search_path, base_env: PlainEnv::new(Settings::default(), 0) };
     let statements = redoubt_sql::parse(sql)?;
     let statement = statements[0].kind.as_dml().expect("a statement that is planned");
     let params = Params::with_inferred_types(Vec::new());

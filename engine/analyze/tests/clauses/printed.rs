@@ -64,8 +64,8 @@ fn connect_reference(address: &str, name: &str) -> Client {
     client
 }
 
-fn make_env<'a>(catalog: &'a MemoryCatalog, path: &'a [Oid]) -> CatalogEnv<'a> {
-    CatalogEnv { catalog, path, base_env: PlainEnv::new(Settings::default(), 0) }
+fn make_env<'a>(catalog: &'a MemoryCatalog, search_path: &'a [Oid]) -> CatalogEnv<'a> {
+    CatalogEnv { catalog, search_path, base_env: PlainEnv::new(Settings::default(), 0) }
 }
 
 fn analyze(catalog: &MemoryCatalog, sql: &str, search_path: &[Oid]) -> Query {

@@ -55,7 +55,7 @@ fn script_analysis_matches_postgresql() {
     for file in &files {
         session.run_script(Path::new(&suite), file, true);
     }
-    let report = &session.report;
+    let report = &session.comparison_counts;
     let not_built: usize = report.unimplemented.values().sum();
     println!("{} the same, {} different, {not_built} not built:", report.same, report.different);
     let mut reasons: Vec<_> = report.unimplemented.iter().collect();
@@ -69,7 +69,7 @@ fn script_analysis_matches_postgresql() {
 /// The catalogs, search path and settings imported from the server for the analyzer.
 struct ServerState {
     catalog: MemoryCatalog,
-    path: Vec<Oid>,
+    search_path: Vec<Oid>,
     settings: Settings,
 }
 
@@ -77,7 +77,7 @@ struct Session {
     client: Client,
     /// The cached server state, cleared whenever it may have changed.
     server_state: Option<ServerState>,
-    report: ComparisonCounts,
+    comparison_counts: ComparisonCounts,
 }
 
 impl Session {
@@ -89,17 +89,17 @@ impl Session {
             .unwrap();
         let mut client = Client::connect(address, DATABASE);
         client.query("set statement_timeout = '5s'; set lock_timeout = '2s'").unwrap();
-        Session { client, server_state: None, report: ComparisonCounts::default() }
+        Session { client, server_state: None, comparison_counts: ComparisonCounts::default() }
     }
 
     fn run_script(&mut self, suite: &Path, file: &str, compare: bool) {
         let text = std::fs::read(suite.join(file).with_extension("sql")).expect("the script exists");
         let text = String::from_utf8_lossy(&text).into_owned();
-        let (same, different) = (self.report.same, self.report.different);
+        let (same, different) = (self.comparison_counts.same, self.comparison_counts.different);
         for statement in script::split_statements(&text) {
             self.run_statement(file, &statement, compare);
         }
-        let report = &self.report;
+        let report = &self.comparison_counts;
         println!("{file}: {} the same, {} different", report.same - same, report.different - different);
     }
 
@@ -128,10 +128,12 @@ impl Session {
         }
         match answer {
             None => {}
-            Some(Comparison::Same) => self.report.same += 1,
-            Some(Comparison::Unimplemented(what)) => *self.report.unimplemented.entry(what).or_default() += 1,
+            Some(Comparison::Same) => self.comparison_counts.same += 1,
+            Some(Comparison::Unimplemented(what)) => {
+                *self.comparison_counts.unimplemented.entry(what).or_default() += 1
+            }
             Some(Comparison::Different(theirs, ours)) => {
-                self.report.different += 1;
+                self.comparison_counts.different += 1;
                 println!("{file}: {sql}\n  PostgreSQL: {theirs}\n  ours:       {ours}");
             }
         }
@@ -183,15 +185,14 @@ fn is_unimplemented(error: &PgError) -> bool {
 
 impl ServerState {
     fn analyze(&self, dml: &DmlStatement) -> PgResult<(Query, Params)> {
-        let (catalog, search_path) = (&self.catalog, &self.path[..]);
-        let env =
-            CatalogEnv { catalog, path: search_path, base_env: PlainEnv::new(self.settings.clone(), 0) };
+        let (catalog, search_path) = (&self.catalog, &self.search_path[..]);
+        let env = CatalogEnv { catalog, search_path, base_env: PlainEnv::new(self.settings.clone(), 0) };
         let params = Params::with_inferred_types(Vec::new());
         analyze_statement(dml, AnalyzeContext { catalog: catalog.view(), env: &env, search_path, params })
     }
 
     fn type_name(&self, oid: Oid, typmod: i32) -> String {
-        self.catalog.view().format_type(oid, Some(typmod), &self.path).unwrap()
+        self.catalog.view().format_type(oid, Some(typmod), &self.search_path).unwrap()
     }
 
     fn describe_query(&self, query: &Query, params: &Params) -> String {

@@ -490,7 +490,7 @@ fn rows_assigned_from_subqueries() {
 }
 
 #[test]
-fn forward_references() {
+fn forward_references_to_ctes() {
     check_tree(
         "with recursive a as (select c.x from c), c(x) as (select 1 union all select x + 1 from c) select * from a",
         expect![[r#"

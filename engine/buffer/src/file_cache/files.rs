@@ -23,10 +23,10 @@ use super::compression::Codec;
 use crate::blocking::blocking;
 
 pub(super) const MAX_SLOTS_PER_BLOCK: u8 = 4;
-const PATCH_BYTES: usize = 1024;
+const PATCH_BLOCK_BYTES: usize = 1024;
 /// The maximum number of slots in one prefetch request. The kernel may truncate a request at 128 KiB.
 const MAX_PREFETCH_SLOTS: usize = 15;
-const LENGTH_BYTES: usize = size_of::<u16>();
+const LENGTH_FIELD_BYTES: usize = size_of::<u16>();
 
 type ReadFn = fn(&File, &mut [u8], u64) -> io::Result<()>;
 
@@ -82,7 +82,7 @@ impl<'a> CompressedPage<'a> {
     }
 
     pub(super) fn slots_per_block(&self) -> u8 {
-        let fitting = PAGE_BYTES / (LENGTH_BYTES + self.compressed.len() + TRAILER_BYTES);
+        let fitting = PAGE_BYTES / (LENGTH_FIELD_BYTES + self.compressed.len() + TRAILER_BYTES);
         1 << fitting.clamp(1, MAX_SLOTS_PER_BLOCK.into()).ilog2()
     }
 }
@@ -119,8 +119,8 @@ impl SlotFile {
     /// Writes compressed data to a slot. Returns `None` if it does not fit.
     fn write_compressed(&self, slot: CacheSlot, codec: Codec, compressed: &[u8]) -> Option<io::Result<()>> {
         let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
-        bytes[LENGTH_BYTES..slot_bytes].get_mut(..compressed.len())?.copy_from_slice(compressed);
-        bytes[..LENGTH_BYTES].copy_from_slice(&(codec as u16 + compressed.len() as u16).to_le_bytes());
+        bytes[LENGTH_FIELD_BYTES..slot_bytes].get_mut(..compressed.len())?.copy_from_slice(compressed);
+        bytes[..LENGTH_FIELD_BYTES].copy_from_slice(&(codec as u16 + compressed.len() as u16).to_le_bytes());
         Some(view.write(number, &bytes[..slot_bytes]))
     }
 
@@ -150,7 +150,7 @@ pub struct CacheFiles {
 
 impl CacheFiles {
     /// The size of a block in the page file and in the patch file, excluding the trailer that encryption adds.
-    pub const BLOCK_BYTES: [usize; 2] = [PAGE_BYTES, PATCH_BYTES];
+    pub const BLOCK_BYTES: [usize; 2] = [PAGE_BYTES, PATCH_BLOCK_BYTES];
 
     /// Wraps the page file and the patch file.
     ///
@@ -159,7 +159,7 @@ impl CacheFiles {
     pub fn new([pages, patches]: [&File; 2], cipher: Option<Cipher>) -> io::Result<Self> {
         Ok(Self {
             pages: SlotFile::new(pages, PAGE_BYTES, cipher)?,
-            patches: SlotFile::new(patches, PATCH_BYTES, cipher)?,
+            patches: SlotFile::new(patches, PATCH_BLOCK_BYTES, cipher)?,
             fadvise_handle: pages.try_clone()?,
             stride_bytes: (PAGE_BYTES + cipher.map_or(0, |_| TRAILER_BYTES)) as u64,
         })
@@ -196,7 +196,7 @@ impl CacheFiles {
     }
 
     /// Enables or disables the kernel's read-ahead on the page file.
-    pub(super) fn allow_readahead(&self, is_allowed: bool) {
+    pub(super) fn set_kernel_readahead(&self, is_allowed: bool) {
         let _only_advice =
             fadvise(&self.fadvise_handle, 0, None, if is_allowed { Advice::Normal } else { Advice::Random });
     }

@@ -13,7 +13,7 @@ use super::files::{CacheSlot, MAX_SLOTS_PER_BLOCK};
 pub(super) struct Index {
     /// The first block of the cache file that this shard owns. Starting from that block, it owns every `stride`th one.
     first_block: usize,
-    stride: usize,
+    block_stride: usize,
     capacity_blocks: usize,
     pub(super) entries: FxHashMap<PageId, Entry>,
     blocks: Vec<Block>,
@@ -41,20 +41,20 @@ struct Block {
     /// A bitmap of the occupied slots.
     occupied_mask: u8,
     slot_count: u8,
-    pages: [u64; MAX_SLOTS_PER_BLOCK as usize],
+    page_numbers: [u64; MAX_SLOTS_PER_BLOCK as usize],
     was_read: bool,
     /// Whether the block is free but may still use disk space.
     needs_hole_punch: bool,
 }
 
 impl Index {
-    pub(super) fn new(first_block: usize, stride: usize, capacity_blocks: usize) -> Self {
-        Self { first_block, stride, capacity_blocks, ..Self::default() }
+    pub(super) fn new(first_block: usize, block_stride: usize, capacity_blocks: usize) -> Self {
+        Self { first_block, block_stride, capacity_blocks, ..Self::default() }
     }
 
     pub(super) fn clear_and_halve_capacity(&mut self) {
         if !self.blocks.is_empty() {
-            *self = Self::new(self.first_block, self.stride, self.blocks.len() / 2);
+            *self = Self::new(self.first_block, self.block_stride, self.blocks.len() / 2);
         }
     }
 
@@ -171,7 +171,7 @@ impl Index {
         let at = self.block_index(slot);
         let block = &mut self.blocks[at];
         block.occupied_mask |= 1 << slot.index_in_block();
-        (block.slot_count, block.pages[usize::from(slot.index_in_block())]) =
+        (block.slot_count, block.page_numbers[usize::from(slot.index_in_block())]) =
             (slot.slots_per_block(), id.get());
         if block.occupied_mask.count_ones() < block.slot_count.into() {
             self.partly_filled_blocks.insert((block.slot_count, at));
@@ -191,8 +191,8 @@ impl Index {
         while self.free_blocks.is_empty() {
             self.clock_hand = (self.clock_hand + 1).checked_rem(self.blocks.len())?;
             if !std::mem::take(&mut self.blocks[self.clock_hand].was_read) {
-                let Block { occupied_mask, pages, .. } = self.blocks[self.clock_hand];
-                let held = (0..).zip(pages).filter(|(slot, _)| occupied_mask & 1 << slot != 0);
+                let Block { occupied_mask, page_numbers, .. } = self.blocks[self.clock_hand];
+                let held = (0..).zip(page_numbers).filter(|(slot, _)| occupied_mask & 1 << slot != 0);
                 held.for_each(|(_, page)| self.remove(PageId::new(page)));
             }
         }
@@ -200,11 +200,11 @@ impl Index {
     }
 
     fn block_index(&self, slot: CacheSlot) -> usize {
-        slot.block() as usize / self.stride
+        slot.block() as usize / self.block_stride
     }
 
     fn file_block_number(&self, at: usize) -> u64 {
-        (at * self.stride + self.first_block) as u64
+        (at * self.block_stride + self.first_block) as u64
     }
 }
 

@@ -17,7 +17,7 @@ impl LogReservation {
 
 impl Mtr<'_> {
     #[inline]
-    pub(super) fn log_inherited_as_full_images(&mut self, budget: &LogReservation) {
+    pub(super) fn log_inherited_pages_as_full_images(&mut self, budget: &LogReservation) {
         for (change, latch) in self.pages.iter().filter_map(|page| page.change_index.zip(page.latch.as_ref()))
         {
             let change = &mut self.changes[change];
@@ -40,7 +40,7 @@ impl BufferPool {
             let mut mtr = self.begin_mtr(1, PAGE_BYTES + 16)?;
             let latched = mtr.latch(&pin);
             let page = mtr.page(latched).clone();
-            if mtr.budget.as_ref().is_some_and(|budget| budget.is_inherited(page.lsn())) {
+            if mtr.log_reservation.as_ref().is_some_and(|budget| budget.is_inherited(page.lsn())) {
                 mtr.change(latched, &Op::FullImage { bytes: page.bytes() });
             }
             Ok(highest.max(page.lsn()).max(mtr.commit()))

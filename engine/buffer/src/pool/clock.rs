@@ -1,6 +1,6 @@
 //! Clock-sweep eviction, and resizing of the pool.
 
-use super::{Access, BufferPool, MAX_USAGE_COUNT, PageTable, Slot};
+use super::{Access, BufferPool, MAX_USAGE_COUNT, PageTable, PoolEntry};
 use redoubt_page::Lsn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,14 +25,14 @@ impl BufferPool {
     /// Sets the pool's capacity to about `pages`. Excess pages are evicted now if they are evictable.
     pub fn resize(&self, pages: usize) {
         /// The maximum number of pages evicted per acquisition of a shard's lock.
-        const EVICTION_BATCH: usize = 64;
+        const EVICTION_BATCH_PAGES: usize = 64;
         let capacity = pages.div_ceil(self.inner.shards.len()).max(4);
         self.inner.shard_capacity.store(capacity, Ordering::Relaxed);
         for shard in &self.inner.shards {
-            let mut dropped = EVICTION_BATCH;
-            while std::mem::take(&mut dropped) == EVICTION_BATCH {
+            let mut dropped = EVICTION_BATCH_PAGES;
+            while std::mem::take(&mut dropped) == EVICTION_BATCH_PAGES {
                 let (mut table, mut leaving) = (shard.table.write(), Vec::new());
-                while dropped < EVICTION_BATCH
+                while dropped < EVICTION_BATCH_PAGES
                     && table.slots.len() > capacity
                     && let Some(place) = table.find_victim(self.vdl())
                 {
@@ -82,7 +82,7 @@ impl PageTable {
         (has_passed && slot.is_evictable(vdl)).then_some(place)
     }
 
-    pub(super) fn remove(&mut self, place: usize) -> Slot {
+    pub(super) fn remove(&mut self, place: usize) -> PoolEntry {
         let old = self.slots.swap_remove(place);
         self.slot_by_page.remove(&old.id);
         if let Some(moved) = self.slots.get(place) {
@@ -92,7 +92,7 @@ impl PageTable {
     }
 }
 
-impl Slot {
+impl PoolEntry {
     #[inline]
     pub(super) fn touch(&self, access: Access) {
         if !self.was_accessed.load(Ordering::Relaxed) {

@@ -36,7 +36,7 @@ struct CopyTable {
 #[repr(align(64))]
 struct PageCopy {
     /// The pool's ID and the page's ID.
-    key: (u64, PageId),
+    pool_and_page_id: (u64, PageId),
     page: Page,
     is_current: AtomicBool,
     /// Whether the copy was read since the clock sweep last checked.
@@ -59,13 +59,18 @@ impl CopySlot {
 
     /// Counts a read of the latched `page`. Returns its copy for unlatched reads, once it has been read often enough to
     /// have one.
-    fn record_read(&self, key: (u64, PageId), page: &Page) -> Option<&Arc<PageCopy>> {
+    fn record_read(&self, pool_and_page_id: (u64, PageId), page: &Page) -> Option<&Arc<PageCopy>> {
         let reads = self.read_count.load(Ordering::Relaxed);
         if reads < READS_BEFORE_COPY {
             self.read_count.store(reads + 1, Ordering::Relaxed);
             return None;
         }
-        let copy = || PageCopy { key, page: page.clone(), is_current: true.into(), was_read: false.into() };
+        let copy = || PageCopy {
+            pool_and_page_id,
+            page: page.clone(),
+            is_current: true.into(),
+            was_read: false.into(),
+        };
         Some(self.copy.get_or_init(|| without_charging(|| Arc::new(copy()))))
     }
 }
@@ -83,7 +88,7 @@ impl CopyTable {
     #[inline]
     fn find(&self, key: (u64, PageId)) -> Option<&Page> {
         let copy = self.copies.get(hash_page_id(key.1) % COPY_TABLE_SIZE)?.as_deref()?;
-        if copy.key != key || !copy.is_current.load(Ordering::SeqCst) {
+        if copy.pool_and_page_id != key || !copy.is_current.load(Ordering::SeqCst) {
             return None;
         }
         if !copy.was_read.load(Ordering::Relaxed) {
@@ -94,7 +99,7 @@ impl CopyTable {
 
     fn add(&mut self, copy: &Arc<PageCopy>) {
         self.copies.resize(COPY_TABLE_SIZE, None);
-        self.copies[hash_page_id(copy.key.1) % COPY_TABLE_SIZE] = Some(copy.clone());
+        self.copies[hash_page_id(copy.pool_and_page_id.1) % COPY_TABLE_SIZE] = Some(copy.clone());
         self.clock_hand = (self.clock_hand + 1) % COPY_TABLE_SIZE;
         self.copies[self.clock_hand].take_if(|other| !other.is_current.load(Ordering::Relaxed));
     }

@@ -26,7 +26,7 @@ pub(super) type CompletionThread = OnceLock<Option<Sender<Arc<InFlightFetch>>>>;
 pub(super) struct Batch {
     /// The IDs of the pages. Each has a flag that is set on a reader instance if replay is buffering the page's records
     /// until the fetch ends.
-    ids: Vec<(PageId, bool)>,
+    ids_with_buffering_flag: Vec<(PageId, bool)>,
     read_point: ReadPoint,
     access: Access,
     pages: PendingPages,
@@ -73,22 +73,23 @@ impl BufferPool {
     }
 
     fn start_batches(&self, ids: &[PageId], access: Access) -> Vec<Arc<InFlightFetch>> {
-        self.prefetch_from_file(ids);
+        self.prefetch_from_file_cache(ids);
         let mut missing: Vec<PageId> =
             ids.iter().copied().filter(|id| !self.is_cached_locally(*id)).collect();
         // Sort the pages so that adjacent ones share a request.
         missing.sort_unstable();
         missing.dedup();
-        let round_trip_number = self.next_round_trip();
+        let round_trip_number = self.next_round_trip_number();
         let start = |ids: &[PageId]| {
             let loading = InFlightFetch::new(WaitEvent::PageFetch);
             let claimed: Vec<PageId> =
                 ids.iter().copied().filter(|id| self.try_register_fetch(*id, &loading)).collect();
             claimed.first()?;
-            let ids = claimed.iter().map(|id| (*id, self.start_buffering_records(*id))).collect();
+            let ids_with_buffering_flag =
+                claimed.iter().map(|id| (*id, self.start_buffering_records(*id))).collect();
             let read_point = ReadPoint { round_trip_number, ..self.begin_read() };
             let pages = self.inner.volume.clone().start_read(&claimed, read_point.lsn);
-            *loading.batch.lock() = Some(Batch { ids, read_point, access, pages });
+            *loading.batch.lock() = Some(Batch { ids_with_buffering_flag, read_point, access, pages });
             Some(loading)
         };
         missing.chunks(MAX_BATCH_PAGES).filter_map(start).collect()
@@ -105,17 +106,18 @@ impl BufferPool {
     /// Waits for a batch of prefetched pages and adds them to the pool. Returns false if another thread is already
     /// completing this batch.
     fn finish_batch(&self, loading: &InFlightFetch) -> bool {
-        let Some(Batch { ids, read_point, access, pages }) = loading.batch.lock().take() else {
+        let Some(Batch { ids_with_buffering_flag, read_point, access, pages }) = loading.batch.lock().take()
+        else {
             return false;
         };
         let _ending = loading.completion_guard();
-        let resume = |(id, buffers_records)| FetchRegistrationGuard {
+        let resume = |(id, is_buffering_records)| FetchRegistrationGuard {
             pool: self,
             id,
-            buffers_records,
+            is_buffering_records,
             is_prefetch: true,
         };
-        let fetching: Vec<_> = ids.into_iter().map(resume).collect();
+        let fetching: Vec<_> = ids_with_buffering_flag.into_iter().map(resume).collect();
         let pages = WaitEvent::PageFetch.report_while_blocking(pages);
         self.end_read(read_point, pages.iter().flatten().count());
         for (fetching, page) in fetching.into_iter().zip(pages) {

@@ -32,7 +32,7 @@ impl BufferPool {
             && self.inner.file_cache.get().is_none_or(|cache| !cache.is_in_os_cache(id))
     }
 
-    pub(super) fn prefetch_from_file(&self, ids: &[PageId]) {
+    pub(super) fn prefetch_from_file_cache(&self, ids: &[PageId]) {
         if let Some(cache) = self.inner.file_cache.get().filter(|cache| cache.exceeds_ram()) {
             cache.prefetch(ids.iter().copied().filter(|id| !self.is_cached_or_loading(*id)));
         }

@@ -53,14 +53,14 @@ pub(super) struct FetchRegistrationGuard<'a> {
     pub(super) pool: &'a BufferPool,
     pub(super) id: PageId,
     /// Whether log replay is buffering the records for this page until the fetch completes.
-    pub(super) buffers_records: bool,
+    pub(super) is_buffering_records: bool,
     pub(super) is_prefetch: bool,
 }
 
 impl Drop for FetchRegistrationGuard<'_> {
     fn drop(&mut self) {
-        if self.buffers_records {
-            self.pool.inner.replay.core.lock().abandon_fetch(self.id);
+        if self.is_buffering_records {
+            self.pool.inner.replay.state_machine.lock().abandon_fetch(self.id);
         }
         self.pool.shard(self.id).table.write().fetches_in_flight.remove(&self.id);
     }

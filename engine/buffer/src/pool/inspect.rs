@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use redoubt_page::PageId;
 
-use super::{BufferPool, Slot};
+use super::{BufferPool, PoolEntry};
 
 /// The state of one page in the pool.
 #[derive(Clone, Copy)]
@@ -22,11 +22,11 @@ pub struct BufferState {
 
 impl BufferPool {
     /// The pages in memory, in the order of their numbers.
-    pub fn buffers(&self) -> Vec<BufferState> {
+    pub fn buffer_states(&self) -> Vec<BufferState> {
         let (vdl, mut all) = (self.vdl(), Vec::new());
         for shard in &self.inner.shards {
             let table = shard.table.read();
-            table.slots.iter().for_each(Slot::count_unlatched_reads);
+            table.slots.iter().for_each(PoolEntry::count_unlatched_reads);
             all.extend(table.slots.iter().map(|slot| BufferState {
                 id: slot.id,
                 usage_count: slot.usage_count.load(Ordering::Relaxed),

@@ -12,20 +12,20 @@ use crate::kinds;
 use crate::latch::{PinnedPage, WriteLatch};
 
 #[derive(Default)]
-pub(super) struct Replay {
+pub(super) struct ReplayState {
     is_enabled: AtomicBool,
     /// The replay state machine. It is locked while records are applied and while a page is added to the pool (rule 7
     /// in this crate's `README.md`).
-    pub(super) core: Mutex<ReaderCore>,
+    pub(super) state_machine: Mutex<ReaderCore>,
     /// The LSN up to which records have been applied to the pages in memory. Snapshots may be behind it.
     applied_lsn: AtomicU64,
     visibility_map_changes: AtomicU64,
 }
 
-impl Replay {
+impl ReplayState {
     /// Locks the reader's replay state. Returns `None` on the writer.
     pub(super) fn lock(&self) -> Option<MutexGuard<'_, ReaderCore>> {
-        self.is_enabled.load(Ordering::Acquire).then(|| self.core.lock())
+        self.is_enabled.load(Ordering::Acquire).then(|| self.state_machine.lock())
     }
 
     pub(super) fn applied_lsn(&self) -> Lsn {
@@ -36,7 +36,7 @@ impl Replay {
 impl BufferPool {
     /// Puts a new pool into replay mode, starting at its volume's VDL.
     pub fn begin_replay(&self) {
-        *self.inner.replay.core.lock() = ReaderCore::new(self.vdl());
+        *self.inner.replay.state_machine.lock() = ReaderCore::new(self.vdl());
         self.inner.replay.is_enabled.store(true, Ordering::Release);
     }
 

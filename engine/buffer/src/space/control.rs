@@ -20,12 +20,12 @@ const MAGIC: u64 = u64::from_le_bytes(*b"REDOUBT1");
 const FORMAT_VERSION: u32 = 1;
 
 const MAGIC_OFFSET: usize = 0;
-const FORMAT_OFFSET: usize = 8;
+const FORMAT_VERSION_OFFSET: usize = 8;
 const SYSTEM_IDENTIFIER_OFFSET: usize = 16;
 const RESERVED_LIMITS_OFFSET: usize = 24;
 const TIME_MARK_OFFSET: usize = 48;
 pub(super) const FIRST_UNUSED_EXTENT_OFFSET: usize = 56;
-pub(super) const FREE_HEAD_OFFSET: usize = 64;
+pub(super) const FREE_LIST_HEAD_OFFSET: usize = 64;
 const REGISTERS_OFFSET: usize = 72;
 const REGISTER_COUNT: usize = 8;
 /// The offset of a counter on the control page. A commit increments it if reader instances must take locks to replay
@@ -62,7 +62,7 @@ pub enum ControlRegister {
     BootstrapChecksum = 3,
     /// A bit mask with one bit for each migration from an older format. A bit is set once its migration is complete in
     /// all databases.
-    Migrations = 4,
+    CompletedMigrations = 4,
     /// The PostgreSQL major version of the catalogs, and any upgrade in progress.
     PostgresVersion = 5,
 }
@@ -73,7 +73,7 @@ pub(super) struct Control {
     system_identifier: u64,
     values: Mutex<ControlValues>,
     /// The time in the last timestamp record that this instance logged.
-    time_mark_us: AtomicI64,
+    last_time_mark_us: AtomicI64,
 }
 
 #[derive(Default)]
@@ -89,10 +89,10 @@ pub(super) fn format_volume(pool: &BufferPool, system_identifier: u64) -> PgResu
     let mut special = [0; SPECIAL_BYTES];
     let mut put = |at: usize, value: u64| special[at..at + 8].copy_from_slice(&value.to_le_bytes());
     put(MAGIC_OFFSET, MAGIC);
-    put(FORMAT_OFFSET, u64::from(FORMAT_VERSION));
+    put(FORMAT_VERSION_OFFSET, u64::from(FORMAT_VERSION));
     put(SYSTEM_IDENTIFIER_OFFSET, system_identifier);
     // The first IDs that may be assigned: PostgreSQL's FirstNormalTransactionId and FirstNormalObjectId.
-    let first_node = u64::from(super::FIRST_ORDINARY_NODE);
+    let first_node = u64::from(super::FIRST_DYNAMIC_REL_NODE);
     for (which, value) in [3, u64::from(FIRST_NORMAL_OID), first_node].iter().enumerate() {
         put(RESERVED_LIMITS_OFFSET + which * 8, *value);
     }
@@ -116,7 +116,8 @@ impl Control {
         if guard.kind() != kinds::CONTROL || special.len() != SPECIAL_BYTES {
             return Err(corrupt_page_error(CONTROL_PAGE, "it is not a control page"));
         }
-        if u64_at(special, MAGIC_OFFSET) != MAGIC || u32_at(special, FORMAT_OFFSET) != FORMAT_VERSION {
+        if u64_at(special, MAGIC_OFFSET) != MAGIC || u32_at(special, FORMAT_VERSION_OFFSET) != FORMAT_VERSION
+        {
             return Err(corrupt_page_error(CONTROL_PAGE, "unknown volume format"));
         }
         super::backtrack::check_no_interrupted_backtrack(&guard)?;
@@ -124,7 +125,7 @@ impl Control {
         let system_identifier = u64_at(special, SYSTEM_IDENTIFIER_OFFSET);
         drop(guard);
         let control =
-            Self { page, system_identifier, values: Mutex::default(), time_mark_us: AtomicI64::new(0) };
+            Self { page, system_identifier, values: Mutex::default(), last_time_mark_us: AtomicI64::new(0) };
         control.reload();
         Ok(control)
     }
@@ -196,12 +197,12 @@ impl Control {
     pub(super) fn log_time_mark(&self, pool: &BufferPool, time_us: i64) -> PgResult<()> {
         self.write_u64(pool, TIME_MARK_OFFSET, time_us.cast_unsigned())?;
         // Publish the mark only after appending it, so that a thread that relies on it appends its own records later.
-        self.time_mark_us.store(time_us, Ordering::Release);
+        self.last_time_mark_us.store(time_us, Ordering::Release);
         Ok(())
     }
 
     pub(super) fn last_time_mark_us(&self) -> i64 {
-        self.time_mark_us.load(Ordering::Acquire)
+        self.last_time_mark_us.load(Ordering::Acquire)
     }
 
     fn write_u64(&self, pool: &BufferPool, at: usize, value: u64) -> PgResult<()> {

@@ -34,18 +34,18 @@ const FIRST_KEY: RelKey = RelKey::main(RelNode(0));
 const LAST_KEY: RelKey = RelKey { node: RelNode(u32::MAX), fork: Fork::ALL[Fork::ALL.len() - 1] };
 
 /// The directory entry of one relation fork.
-pub(super) struct Entry {
+pub(super) struct DirectoryEntry {
     pub(super) root: PageId,
     /// The transaction whose abort would undo the creation, or 0 if the creation is final.
     creating_xid: u64,
     /// The last transaction that dropped the fork, or 0 if there is none or it aborted.
     dropping_xid: u64,
-    pub(super) page: PageId,
+    pub(super) directory_page: PageId,
     pub(super) slot: u16,
     pub(super) relation: Option<Arc<Relation>>,
 }
 
-impl Entry {
+impl DirectoryEntry {
     pub(super) fn creating_xid(&self) -> u64 {
         self.creating_xid
     }
@@ -60,7 +60,7 @@ impl Entry {
 /// The relation directory, cached in memory. It maps each relation fork to its root page.
 #[derive(Default)]
 pub(super) struct Directory {
-    entries: FxHashMap<RelKey, Entry>,
+    entries: FxHashMap<RelKey, DirectoryEntry>,
     /// The relation fork that each root page belongs to.
     keys_by_root: FxHashMap<PageId, RelKey>,
     /// The directory's pages, in chain order.
@@ -83,15 +83,15 @@ struct DirectoryPage {
 }
 
 /// The decoded content of a directory page.
-pub(super) struct PageContent {
+pub(super) struct DirectoryPageContent {
     id: PageId,
     /// The entries, in slot order.
-    entries: Vec<(RelKey, Entry)>,
+    entries: Vec<(RelKey, DirectoryEntry)>,
     has_free_space: bool,
     next: Option<PageId>,
 }
 
-impl PageContent {
+impl DirectoryPageContent {
     fn read(pool: &BufferPool, id: PageId) -> PgResult<Self> {
         let pin = pool.pin(id)?;
         let page = pin.read();
@@ -128,7 +128,7 @@ impl PageContent {
     }
 
     /// Whether the page still contains this entry, with the same root page.
-    fn contains_entry(&self, key: RelKey, entry: &Entry) -> bool {
+    fn contains_entry(&self, key: RelKey, entry: &DirectoryEntry) -> bool {
         let at = self.entries.binary_search_by_key(&entry.slot, |(_, own)| own.slot);
         at.is_ok_and(|at| self.entries[at].0 == key && self.entries[at].1.root == entry.root)
     }
@@ -137,13 +137,13 @@ impl PageContent {
 impl Directory {
     pub(super) fn open(pool: &BufferPool) -> PgResult<Self> {
         let mut directory = Self::default();
-        directory.update(PageContent::read_chain(pool, Some(FIRST_DIRECTORY_PAGE), |_| false)?)?;
+        directory.update(DirectoryPageContent::read_chain(pool, Some(FIRST_DIRECTORY_PAGE), |_| false)?)?;
         Ok(directory)
     }
 
     /// Updates the directory from the current content of these pages, and returns the new keys. Open relations keep
     /// their handles.
-    pub(super) fn update(&mut self, pages: Vec<PageContent>) -> PgResult<Vec<RelKey>> {
+    pub(super) fn update(&mut self, pages: Vec<DirectoryPageContent>) -> PgResult<Vec<RelKey>> {
         // All removals come first: a key or a root may have been used again on another page.
         for page in &pages {
             let Some(&at) = self.page_positions.get(&page.id) else { continue };
@@ -162,7 +162,9 @@ impl Directory {
             self.pages[at].keys = page.entries.iter().map(|(key, _)| *key).collect();
             for (key, entry) in page.entries {
                 match self.entries.get(&key) {
-                    Some(known) if (known.page, known.slot) == (entry.page, entry.slot) => {
+                    Some(known)
+                        if (known.directory_page, known.slot) == (entry.directory_page, entry.slot) =>
+                    {
                         self.set_transactions(key, entry.creating_xid, entry.dropping_xid);
                     }
                     Some(_) => return Err(corrupt_page_error(page.id, "a relation has two entries")),
@@ -188,15 +190,15 @@ impl Directory {
         self.pages.last().expect("the directory has a first page").id
     }
 
-    pub(super) fn open_relations_by_root(&self, pages: &[PageId]) -> Vec<Arc<Relation>> {
+    pub(super) fn open_relations_with_roots(&self, pages: &[PageId]) -> Vec<Arc<Relation>> {
         pages.iter().filter_map(|page| self.find(*self.keys_by_root.get(page)?)?.relation.clone()).collect()
     }
 
-    pub(super) fn find(&self, key: RelKey) -> Option<&Entry> {
+    pub(super) fn find(&self, key: RelKey) -> Option<&DirectoryEntry> {
         self.entries.get(&key)
     }
 
-    pub(super) fn find_mut(&mut self, key: RelKey) -> Option<&mut Entry> {
+    pub(super) fn find_mut(&mut self, key: RelKey) -> Option<&mut DirectoryEntry> {
         self.entries.get_mut(&key)
     }
 
@@ -219,7 +221,7 @@ impl Directory {
     /// Applies a finished transaction's outcome to one fork. Returns whether the fork must be freed. If not, the
     /// transaction is cleared from the fork's entry.
     pub(super) fn apply_outcome(&mut self, key: RelKey, xid: u64, outcome: TransactionOutcome) -> bool {
-        let Some(&Entry { creating_xid, dropping_xid, .. }) = self.find(key) else { return false };
+        let Some(&DirectoryEntry { creating_xid, dropping_xid, .. }) = self.find(key) else { return false };
         let is_unowned =
             xid == if outcome == TransactionOutcome::Aborted { creating_xid } else { dropping_xid };
         if !is_unowned {
@@ -240,7 +242,7 @@ impl Directory {
         }
     }
 
-    fn insert(&mut self, key: RelKey, entry: Entry) {
+    fn insert(&mut self, key: RelKey, entry: DirectoryEntry) {
         self.pending_transactions.extend(entry.pending_transactions(key));
         self.keys_by_root.insert(entry.root, key);
         self.entries.insert(key, entry);
@@ -252,7 +254,7 @@ impl Directory {
             self.pending_transactions.remove(&item);
         }
         self.keys_by_root.remove(&entry.root);
-        self.pages_with_free_space.insert(self.page_positions[&entry.page]);
+        self.pages_with_free_space.insert(self.page_positions[&entry.directory_page]);
         self.removed_relations.extend((key.fork == Fork::Main).then_some(key.node));
     }
 
@@ -263,21 +265,23 @@ impl Directory {
 
 /// On a reader instance, reads the directory pages among `changed`, and any pages appended to the directory's page
 /// chain.
-pub(super) fn read_changed_pages(space: &Space, changed: &[PageId]) -> PgResult<Vec<PageContent>> {
+pub(super) fn read_changed_pages(space: &Space, changed: &[PageId]) -> PgResult<Vec<DirectoryPageContent>> {
     let (own, last) = {
         let directory = space.directory.read();
         let own = changed.iter().copied().filter(|id| directory.page_positions.contains_key(id));
         (Vec::from_iter(own), directory.last_page())
     };
-    let mut pages =
-        own.into_iter().map(|id| PageContent::read(&space.pool, id)).collect::<PgResult<Vec<_>>>()?;
+    let mut pages = own
+        .into_iter()
+        .map(|id| DirectoryPageContent::read(&space.pool, id))
+        .collect::<PgResult<Vec<_>>>()?;
     let next = pages.iter().find(|page| page.id == last).and_then(|page| page.next);
     let is_known = |id| space.directory.read().page_positions.contains_key(&id);
-    pages.extend(PageContent::read_chain(&space.pool, next, is_known)?);
+    pages.extend(DirectoryPageContent::read_chain(&space.pool, next, is_known)?);
     Ok(pages)
 }
 
-fn decode(page: &Page, slot: u16, item: &[u8]) -> PgResult<(RelKey, Entry)> {
+fn decode(page: &Page, slot: u16, item: &[u8]) -> PgResult<(RelKey, DirectoryEntry)> {
     let broken = || corrupt_page_error(page.page_id(), "directory entry");
     if item.len() != ENTRY_BYTES {
         return Err(broken());
@@ -286,7 +290,17 @@ fn decode(page: &Page, slot: u16, item: &[u8]) -> PgResult<(RelKey, Entry)> {
     let key = RelKey { node: RelNode(u32_at(item, NODE_OFFSET)), fork };
     let root = PageId::try_new(u64_at(item, ROOT_OFFSET)).ok_or_else(broken)?;
     let (creating_xid, dropping_xid) = (u64_at(item, CREATOR_OFFSET), u64_at(item, DROPPER_OFFSET));
-    Ok((key, Entry { root, creating_xid, dropping_xid, page: page.page_id(), slot, relation: None }))
+    Ok((
+        key,
+        DirectoryEntry {
+            root,
+            creating_xid,
+            dropping_xid,
+            directory_page: page.page_id(),
+            slot,
+            relation: None,
+        },
+    ))
 }
 
 fn encode(key: RelKey, root: PageId, creator: u64) -> [u8; ENTRY_BYTES] {
@@ -312,8 +326,8 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creating_xid: u64) -> 
         None => add_page(space, &mut allocator)?,
     };
     let taking = ExtentAllocation::plan(pool, &allocator, 1)?;
-    let extent = taking.entries[0];
-    let root = Space::first_page(extent & !NEVER_WRITTEN_FLAG);
+    let extent = taking.map_entries[0];
+    let root = Space::extent_first_page(extent & !NEVER_WRITTEN_FLAG);
     let entry_pin = pool.pin(directory_page)?;
     let mut mtr = pool.begin_mtr(ALLOCATION_RECORDS + 2, ALLOCATION_BYTES + 256)?;
     let root_pin = pool.pin_without_fetch(&mtr, root, Access::Normal);
@@ -333,11 +347,11 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creating_xid: u64) -> 
     taking.finish(&mut allocator);
     let relation = Arc::new(Relation::new(key, root));
     relation.set_extent(0, extent);
-    let entry = Entry {
+    let entry = DirectoryEntry {
         root,
         creating_xid,
         dropping_xid: 0,
-        page: directory_page,
+        directory_page,
         slot,
         relation: Some(relation.clone()),
     };
@@ -373,7 +387,7 @@ fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId>
         _ => None,
     };
     let id = match &taking {
-        Some(taking) => Space::first_page(taking.entries[0] & !NEVER_WRITTEN_FLAG),
+        Some(taking) => Space::extent_first_page(taking.map_entries[0] & !NEVER_WRITTEN_FLAG),
         None => PageId::new(beside),
     };
     let (last_pin, pin) = (pool.pin(last)?, pool.pin(id)?);
@@ -394,7 +408,7 @@ fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId>
 
 pub(super) fn mark_dropped(space: &Space, key: RelKey, dropper: u64) -> PgResult<()> {
     let _allocator = space.allocator.lock();
-    let place = space.directory.read().find(key).map(|entry| (entry.page, entry.slot));
+    let place = space.directory.read().find(key).map(|entry| (entry.directory_page, entry.slot));
     let Some((page, slot)) = place else {
         return space.existing_relation(key).map(drop);
     };

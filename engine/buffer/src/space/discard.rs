@@ -24,7 +24,7 @@ const PAGES_PER_MTR: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
 const BYTES_PER_MTR: usize = 256;
 /// The number of page-discarding mini-transactions between two waits for durability. The pages that they change stay in
 /// the buffer pool until the changes are durable.
-const MTRS_PER_WAIT: usize = 32;
+const MTRS_PER_DURABILITY_WAIT: usize = 32;
 
 impl Space {
     /// Discards some free extents that still take space in storage, and waits until that is durable. Returns whether
@@ -34,7 +34,7 @@ impl Space {
     /// Fails if the volume cannot be read or written.
     pub fn discard_free_extents(&self) -> PgResult<bool> {
         let (mut discarded, mut end) = (Vec::new(), Lsn::ZERO);
-        for _ in 0..MTRS_PER_WAIT {
+        for _ in 0..MTRS_PER_DURABILITY_WAIT {
             if self.find_extents_to_discard(&mut self.allocator.lock())?.is_some() {
                 end = end.max(self.discard_extent_batch(&mut discarded)?);
             }
@@ -59,7 +59,7 @@ impl Space {
                 self.discard_blocks(relation, first..relation.nblocks(), NBLOCKS_OFFSET, &length)?.commit();
             relation.set_length(first);
             mtrs += 1;
-            if mtrs.is_multiple_of(MTRS_PER_WAIT) || first == nblocks {
+            if mtrs.is_multiple_of(MTRS_PER_DURABILITY_WAIT) || first == nblocks {
                 self.pool.wait_durable(end)?;
             }
         }
@@ -139,12 +139,16 @@ impl Space {
         let start = discarded.len();
         discarded.extend(extents.iter().flat_map(|extent| extent.pages.clone()).map(PageId::new));
         let list = self.latch_owner_and_discard(&mut mtr, &list, &discarded[start..]);
-        for FreeExtent { target, entry, .. } in extents {
+        for FreeExtent { entry_location, free_list_entry, .. } in extents {
             // Patch only the byte that changes: the archive would mistake an eight-byte patch at the start of a special
             // area for a commit.
             mtr.change(
                 list,
-                &Op::PatchBytes { target, offset: 7, bytes: &(entry | DISCARDED_FLAG).to_le_bytes()[7..] },
+                &Op::PatchBytes {
+                    target: entry_location,
+                    offset: 7,
+                    bytes: &(free_list_entry | DISCARDED_FLAG).to_le_bytes()[7..],
+                },
             );
         }
         Ok(mtr.commit())
@@ -164,8 +168,8 @@ impl Space {
             return Ok(Some((list, extents)));
         }
         allocator.list_pages_to_search.remove(&number);
-        if allocator.first_unsearched_page == number {
-            allocator.first_unsearched_page = u64_at(list.read().special(), 0) & !DISCARDED_FLAG;
+        if allocator.first_unsearched_list_page == number {
+            allocator.first_unsearched_list_page = u64_at(list.read().special(), 0) & !DISCARDED_FLAG;
         }
         Ok(None)
     }
@@ -182,15 +186,15 @@ impl Allocator {
         self.list_pages_to_search
             .first()
             .copied()
-            .or(Some(self.first_unsearched_page).filter(|page| *page != 0))
+            .or(Some(self.first_unsearched_list_page).filter(|page| *page != 0))
     }
 }
 
 /// A free extent to discard: its pages, and the free list entry that is then marked as discarded.
 struct FreeExtent {
     pages: Range<u64>,
-    target: PatchTarget,
-    entry: u64,
+    entry_location: PatchTarget,
+    free_list_entry: u64,
 }
 
 /// Returns the extents on a free list page that are not discarded yet, up to as many as fit in one mini-transaction.
@@ -198,15 +202,23 @@ fn undiscarded_extents(list: &Page) -> PgResult<Vec<FreeExtent>> {
     if list.kind() != kinds::FREE_EXTENTS || list.special().len() != 8 {
         return Err(corrupt_page_error(list.page_id(), "it is not a page of the free list"));
     }
-    let (own, entry) = (list.page_id().get(), u64_at(list.special(), 0));
-    let own = FreeExtent { pages: own + 1..own + EXTENT_PAGES, target: PatchTarget::Special, entry };
+    let (own, free_list_entry) = (list.page_id().get(), u64_at(list.special(), 0));
+    let own = FreeExtent {
+        pages: own + 1..own + EXTENT_PAGES,
+        entry_location: PatchTarget::Special,
+        free_list_entry,
+    };
     let listed = (0..list.slot_count()).map(|slot| {
         let entry = extent_entry(list, slot)?;
         let first = (entry & !DISCARDED_FLAG) * EXTENT_PAGES;
-        Ok(FreeExtent { pages: first..first + EXTENT_PAGES, target: PatchTarget::Slot(slot), entry })
+        Ok(FreeExtent {
+            pages: first..first + EXTENT_PAGES,
+            entry_location: PatchTarget::Slot(slot),
+            free_list_entry: entry,
+        })
     });
     let left = listed
         .chain([Ok(own)])
-        .filter(|extent| !matches!(extent, Ok(extent) if extent.entry & DISCARDED_FLAG != 0));
+        .filter(|extent| !matches!(extent, Ok(extent) if extent.free_list_entry & DISCARDED_FLAG != 0));
     left.take((u64::from(PAGES_PER_MTR) / EXTENT_PAGES) as usize).collect()
 }

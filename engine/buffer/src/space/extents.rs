@@ -14,12 +14,13 @@ use crate::mtr::{LatchHandle, Mtr};
 use crate::pool::BufferPool;
 use crate::space::control::{self, Control, patch_u64};
 use crate::space::relation::{
-    ExtentMapLocation, FANOUT, NEVER_WRITTEN_FLAG, RECYCLED_COUNT_OFFSET, Relation, extent_entry,
+    ENTRIES_PER_MAP_PAGE, ExtentMapLocation, NEVER_WRITTEN_FLAG, RECYCLED_COUNT_OFFSET, Relation,
+    extent_entry,
 };
 use crate::space::{BlockNo, EXTENT_PAGES, Space, corrupt_page_error};
 
 /// Extent numbers that one page of the free list holds.
-pub(super) const EXTENTS_PER_FREE_LIST_PAGE: u16 = FANOUT as u16;
+pub(super) const EXTENTS_PER_FREE_LIST_PAGE: u16 = ENTRIES_PER_MAP_PAGE as u16;
 
 /// A flag in a free list entry, set if the extent's pages have been discarded so that storage can reclaim them. A free
 /// list page lies in a free extent itself. If this flag is set in that page's next pointer, the other pages of its
@@ -34,7 +35,7 @@ pub(super) struct Allocator {
     pub(super) free_list_head: u64,
     /// The first page of the free list that has not yet been searched, since startup, for extents to discard. 0 if the
     /// whole list has been searched.
-    pub(super) first_unsearched_page: u64,
+    pub(super) first_unsearched_list_page: u64,
     /// The free list pages that have gained extents since startup, and so may list extents that are not discarded yet.
     pub(super) list_pages_to_search: BTreeSet<u64>,
 }
@@ -44,8 +45,8 @@ impl Allocator {
         let page = control.page().read();
         Self {
             first_unused_extent: u64_at(page.special(), control::FIRST_UNUSED_EXTENT_OFFSET),
-            free_list_head: u64_at(page.special(), control::FREE_HEAD_OFFSET),
-            first_unsearched_page: u64_at(page.special(), control::FREE_HEAD_OFFSET),
+            free_list_head: u64_at(page.special(), control::FREE_LIST_HEAD_OFFSET),
+            first_unsearched_list_page: u64_at(page.special(), control::FREE_LIST_HEAD_OFFSET),
             list_pages_to_search: BTreeSet::new(),
         }
     }
@@ -54,7 +55,7 @@ impl Allocator {
 /// A planned allocation of extents. It is planned before any latch is taken, and logged by [`ExtentAllocation::apply`].
 pub(super) struct ExtentAllocation {
     /// The allocated extents, encoded as entries of the relation's extent map, including the `NEVER_WRITTEN_FLAG` bit.
-    pub(super) entries: Vec<u64>,
+    pub(super) map_entries: Vec<u64>,
     first_unused_extent: u64,
     free_list_head: u64,
     /// The free list page from whose end the extents are taken, and the number of entries that remain on that page.
@@ -70,7 +71,7 @@ impl ExtentAllocation {
     /// [`ExtentAllocation::finish`] or abandoned the allocation.
     pub(super) fn plan(pool: &BufferPool, allocator: &Allocator, count: usize) -> PgResult<Self> {
         let mut taking = Self {
-            entries: Vec::with_capacity(count),
+            map_entries: Vec::with_capacity(count),
             first_unused_extent: allocator.first_unused_extent,
             free_list_head: allocator.free_list_head,
             truncated_list_page: None,
@@ -78,8 +79,8 @@ impl ExtentAllocation {
         if taking.free_list_head != 0 && count > 0 {
             taking.plan_from_free_list(pool, count)?;
         }
-        while taking.entries.len() < count {
-            taking.entries.push(taking.first_unused_extent | NEVER_WRITTEN_FLAG);
+        while taking.map_entries.len() < count {
+            taking.map_entries.push(taking.first_unused_extent | NEVER_WRITTEN_FLAG);
             taking.first_unused_extent += 1;
         }
         if taking.first_unused_extent > allocator.first_unused_extent {
@@ -101,14 +102,14 @@ impl ExtentAllocation {
         }
         if page.slot_count() == 0 {
             // The list's page itself is the first page of a free extent.
-            self.entries.push(head.get() / EXTENT_PAGES);
+            self.map_entries.push(head.get() / EXTENT_PAGES);
             self.free_list_head = u64_at(page.special(), 0) & !DISCARDED_FLAG;
             return Ok(());
         }
         let mut left = page.slot_count();
-        while self.entries.len() < count && left > 0 {
+        while self.map_entries.len() < count && left > 0 {
             left -= 1;
-            self.entries.push(extent_entry(&page, left)? & !DISCARDED_FLAG);
+            self.map_entries.push(extent_entry(&page, left)? & !DISCARDED_FLAG);
         }
         drop(page);
         self.truncated_list_page = Some((pin, left));
@@ -121,7 +122,7 @@ impl ExtentAllocation {
         let page = mtr.latch(control.page());
         let special = mtr.page(page).special();
         let frontier_moved = u64_at(special, control::FIRST_UNUSED_EXTENT_OFFSET) != self.first_unused_extent;
-        let head_moved = u64_at(special, control::FREE_HEAD_OFFSET) != self.free_list_head;
+        let head_moved = u64_at(special, control::FREE_LIST_HEAD_OFFSET) != self.free_list_head;
         if frontier_moved {
             mtr.change(
                 page,
@@ -129,7 +130,7 @@ impl ExtentAllocation {
             );
         }
         if head_moved {
-            mtr.change(page, &patch_u64(control::FREE_HEAD_OFFSET, &self.free_list_head.to_le_bytes()));
+            mtr.change(page, &patch_u64(control::FREE_LIST_HEAD_OFFSET, &self.free_list_head.to_le_bytes()));
         }
         if let Some((pin, left)) = &self.truncated_list_page {
             let list = mtr.latch(pin);
@@ -141,8 +142,8 @@ impl ExtentAllocation {
     pub(super) fn finish(&self, allocator: &mut Allocator) {
         if allocator.free_list_head != self.free_list_head {
             allocator.list_pages_to_search.remove(&allocator.free_list_head);
-            if allocator.first_unsearched_page == allocator.free_list_head {
-                allocator.first_unsearched_page = self.free_list_head;
+            if allocator.first_unsearched_list_page == allocator.free_list_head {
+                allocator.first_unsearched_list_page = self.free_list_head;
             }
         }
         allocator.first_unused_extent = self.first_unused_extent;
@@ -178,10 +179,10 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     let missing = path_slots(location).len() - path.len();
     let recycling = next_recyclable_extent(pool, relation, &path[0])?;
     let mut taking = ExtentAllocation::plan(pool, &allocator, usize::from(recycling.is_none()) + missing)?;
-    taking.entries.extend(recycling.map(|(_, extent)| extent));
+    taking.map_entries.extend(recycling.map(|(_, extent)| extent));
     let mut new_maps = Vec::with_capacity(missing);
-    for entry in &taking.entries[..missing] {
-        let first = Space::first_page(entry & !NEVER_WRITTEN_FLAG);
+    for entry in &taking.map_entries[..missing] {
+        let first = Space::extent_first_page(entry & !NEVER_WRITTEN_FLAG);
         new_maps.push(if entry & NEVER_WRITTEN_FLAG != 0 {
             pool.pin_never_written(first)?
         } else {
@@ -207,13 +208,13 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     // Starting with the deepest existing page, each page on the path gets one entry. It points to the next map page's
     // extent or, in the last page, to the new extent.
     let slots = path_slots(location);
-    for (position, entry) in (path.len() - 1..slots.len()).zip(&taking.entries) {
+    for (position, entry) in (path.len() - 1..slots.len()).zip(&taking.map_entries) {
         let op = Op::InsertItem { slot: slots[position], bytes: &entry.to_le_bytes(), shifts_slots: false };
         mtr.change(holders[position], &op);
     }
     mtr.commit();
     taking.finish(&mut allocator);
-    Ok(*taking.entries.last().expect("at least one extent was taken"))
+    Ok(*taking.map_entries.last().expect("at least one extent was taken"))
 }
 
 /// Returns the next extent that [`Space::truncate_front`] has made reusable, as its index in the relation and its
@@ -254,7 +255,7 @@ fn existing_path(
         if slot >= page.slot_count() {
             break;
         }
-        let child = Space::first_page(extent_entry(&page, slot)? & !NEVER_WRITTEN_FLAG);
+        let child = Space::extent_first_page(extent_entry(&page, slot)? & !NEVER_WRITTEN_FLAG);
         drop(page);
         path.push(pool.pin(child)?);
     }

@@ -23,10 +23,10 @@ use crate::kinds;
 use crate::pool::BufferPool;
 use crate::space::{BlockNo, EXTENT_PAGES, RelKey, RelNode, Space, corrupt_page_error};
 
-pub(super) const DIRECT_SLOTS: u64 = 48;
+pub(super) const DIRECT_SLOT_COUNT: u64 = 48;
 pub(super) const SINGLE_INDIRECT_SLOTS: u64 = 32;
 pub(super) const DOUBLE_INDIRECT_SLOTS: u64 = 576;
-pub(super) const FANOUT: u64 = 672;
+pub(super) const ENTRIES_PER_MAP_PAGE: u64 = 672;
 
 /// A flag in an extent map entry. It is set if the extent had only never-written pages at the time when it was added to
 /// the relation.
@@ -73,21 +73,21 @@ impl ExtentMapLocation {
     /// capacity.
     pub(super) fn from_extent_index(index: u64) -> Option<Self> {
         // Each quotient is bounded by the constants above; the casts are exact.
-        if index < DIRECT_SLOTS {
+        if index < DIRECT_SLOT_COUNT {
             return Some(ExtentMapLocation::Direct { slot: index as u16 });
         }
-        let index = index - DIRECT_SLOTS;
-        if index < SINGLE_INDIRECT_SLOTS * FANOUT {
+        let index = index - DIRECT_SLOT_COUNT;
+        if index < SINGLE_INDIRECT_SLOTS * ENTRIES_PER_MAP_PAGE {
             return Some(ExtentMapLocation::SingleIndirect {
-                root_slot: (DIRECT_SLOTS + index / FANOUT) as u16,
-                slot: (index % FANOUT) as u16,
+                root_slot: (DIRECT_SLOT_COUNT + index / ENTRIES_PER_MAP_PAGE) as u16,
+                slot: (index % ENTRIES_PER_MAP_PAGE) as u16,
             });
         }
-        let index = index - SINGLE_INDIRECT_SLOTS * FANOUT;
-        let (map, slot) = (index / FANOUT, (index % FANOUT) as u16);
-        (map < DOUBLE_INDIRECT_SLOTS * FANOUT).then_some(ExtentMapLocation::DoubleIndirect {
-            root_slot: (DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS + map / FANOUT) as u16,
-            middle_slot: (map % FANOUT) as u16,
+        let index = index - SINGLE_INDIRECT_SLOTS * ENTRIES_PER_MAP_PAGE;
+        let (map, slot) = (index / ENTRIES_PER_MAP_PAGE, (index % ENTRIES_PER_MAP_PAGE) as u16);
+        (map < DOUBLE_INDIRECT_SLOTS * ENTRIES_PER_MAP_PAGE).then_some(ExtentMapLocation::DoubleIndirect {
+            root_slot: (DIRECT_SLOT_COUNT + SINGLE_INDIRECT_SLOTS + map / ENTRIES_PER_MAP_PAGE) as u16,
+            middle_slot: (map % ENTRIES_PER_MAP_PAGE) as u16,
             slot,
         })
     }
@@ -121,7 +121,7 @@ impl Relation {
         if u32_at(special, NODE_OFFSET) != key.node.0 || special[FORK_OFFSET] != key.fork as u8 {
             return Err(corrupt_page_error(root, "it is another relation's root"));
         }
-        for slot in 0..page.slot_count().min(DIRECT_SLOTS as u16) {
+        for slot in 0..page.slot_count().min(DIRECT_SLOT_COUNT as u16) {
             self.extents.set(u64::from(slot), extent_entry(page, slot)?);
         }
         self.first_block.store(u32_at(special, usize::from(FIRST_BLOCK_OFFSET)), Ordering::Release);
@@ -251,8 +251,11 @@ impl Relation {
             return Err(corrupt_page_error(map, "it is not an extent map"));
         }
         let first = index - u64::from(slot);
-        let entries =
-            if map == self.root { page.slot_count().min(DIRECT_SLOTS as u16) } else { page.slot_count() };
+        let entries = if map == self.root {
+            page.slot_count().min(DIRECT_SLOT_COUNT as u16)
+        } else {
+            page.slot_count()
+        };
         for at in 0..entries {
             self.extents.set(first + u64::from(at), extent_entry(&page, at)?);
         }
@@ -272,7 +275,7 @@ impl Relation {
             if slot >= guard.slot_count() {
                 return Ok(None);
             }
-            Ok(Some(Space::first_page(extent_entry(&guard, slot)? & !NEVER_WRITTEN_FLAG)))
+            Ok(Some(Space::extent_first_page(extent_entry(&guard, slot)? & !NEVER_WRITTEN_FLAG)))
         };
         Ok(match location {
             ExtentMapLocation::Direct { slot } => Some((self.root, slot)),
@@ -389,7 +392,9 @@ mod tests {
         // The table has enough parts for the last extent that a root can address.
         assert!(
             part_and_offset(
-                DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS * FANOUT + DOUBLE_INDIRECT_SLOTS * FANOUT * FANOUT
+                DIRECT_SLOT_COUNT
+                    + SINGLE_INDIRECT_SLOTS * ENTRIES_PER_MAP_PAGE
+                    + DOUBLE_INDIRECT_SLOTS * ENTRIES_PER_MAP_PAGE * ENTRIES_PER_MAP_PAGE
             )
             .0 < 26
         );

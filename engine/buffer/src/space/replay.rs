@@ -31,7 +31,7 @@ impl Space {
         }
         let pages = directory::read_changed_pages(self, changed)?;
         let added = if pages.is_empty() { Vec::new() } else { self.directory.write().update(pages)? };
-        let resized = self.directory.read().open_relations_by_root(changed);
+        let resized = self.directory.read().open_relations_with_roots(changed);
         resized.iter().try_for_each(|relation| relation.reload(&self.pool))?;
         Ok(added)
     }

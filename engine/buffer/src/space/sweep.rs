@@ -14,7 +14,7 @@ use crate::latch::PinnedPage;
 use crate::mtr::{LatchHandle, Mtr};
 use crate::space::control::{self, patch_u64};
 use crate::space::extents::{Allocator, EXTENTS_PER_FREE_LIST_PAGE};
-use crate::space::relation::{DIRECT_SLOTS, NEVER_WRITTEN_FLAG, SINGLE_INDIRECT_SLOTS, extent_entry};
+use crate::space::relation::{DIRECT_SLOT_COUNT, NEVER_WRITTEN_FLAG, SINGLE_INDIRECT_SLOTS, extent_entry};
 use crate::space::{EXTENT_PAGES, Fork, RelKey, Space};
 
 /// The outcome of a transaction, as it affects the relations that it created or dropped.
@@ -52,7 +52,7 @@ pub(super) fn free_dead_relations(
         for key in keys {
             let is_unowned = space.directory.write().apply_outcome(key, xid, fate);
             if is_unowned {
-                freed += free_with_forks(space, key)?;
+                freed += free_fork_and_dependents(space, key)?;
             }
         }
     }
@@ -61,7 +61,7 @@ pub(super) fn free_dead_relations(
 
 /// Frees a relation fork. Freeing the main fork also frees the others, because they have no creating transaction of
 /// their own. The main fork is freed last, so that a crash in between does not leak the others.
-fn free_with_forks(space: &Space, key: RelKey) -> PgResult<usize> {
+fn free_fork_and_dependents(space: &Space, key: RelKey) -> PgResult<usize> {
     let forks = if key.fork == Fork::Main { &Fork::ALL[..] } else { &[key.fork] };
     let mut freed = 0;
     for &fork in forks.iter().rev() {
@@ -72,7 +72,7 @@ fn free_with_forks(space: &Space, key: RelKey) -> PgResult<usize> {
 
 /// Frees a relation fork, if it exists.
 fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
-    let _deferred = crate::DeferredThrottle::begin();
+    let _deferred = crate::DeferThrottleGuard::begin();
     // Each step looks the relation up again under the lock. Otherwise, if two threads free it, the second could shorten
     // a root that already has a new owner.
     let mut allocator = space.allocator.lock();
@@ -87,7 +87,7 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     let (page, slot) = {
         let directory = space.directory.read();
         let entry = directory.find(key).expect("entries go under the allocator's lock, which is ours");
-        (entry.page, entry.slot)
+        (entry.directory_page, entry.slot)
     };
     let entry_pin = space.pool.pin(page)?;
     let first_extent = relation.root().get() / EXTENT_PAGES;
@@ -137,8 +137,8 @@ fn last_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPag
         let page = root.read();
         match u64::from(page.slot_count()) {
             0 | 1 => return Ok(None),
-            count if count <= DIRECT_SLOTS => return Ok(Some((root.clone(), false))),
-            count if count <= DIRECT_SLOTS + SINGLE_INDIRECT_SLOTS => 1,
+            count if count <= DIRECT_SLOT_COUNT => return Ok(Some((root.clone(), false))),
+            count if count <= DIRECT_SLOT_COUNT + SINGLE_INDIRECT_SLOTS => 1,
             _ => 2,
         }
     };
@@ -147,7 +147,7 @@ fn last_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPag
             let page = holder.read();
             extent_entry(&page, page.slot_count() - 1)? & !NEVER_WRITTEN_FLAG
         };
-        let child = space.pool.pin(Space::first_page(child))?;
+        let child = space.pool.pin(Space::extent_first_page(child))?;
         if child.read().slot_count() == 0 {
             return Ok(Some((holder, true)));
         }
@@ -164,7 +164,7 @@ struct ExtentRelease {
     /// The current head page of the free list, which receives as many extents as fit.
     head_page: Option<PinnedPage>,
     /// The extents added to the current head page.
-    head_extents: Vec<u64>,
+    extents_for_head_page: Vec<u64>,
     /// A new head page for the free list, and the extents to list on it. It is needed only if the freed extents do not
     /// all fit on the current head page. The new head is the first page of one of those extents.
     new_head: Option<(PinnedPage, Vec<u64>)>,
@@ -185,10 +185,10 @@ impl ExtentRelease {
         let room = head_page.as_ref().map_or(0, |pin| EXTENTS_PER_FREE_LIST_PAGE - pin.read().slot_count());
         let rest = extents.split_off(extents.len().min(usize::from(room)));
         let new_head = match rest.split_first() {
-            Some((first, rest)) => Some((space.pool.pin(Space::first_page(*first))?, rest.to_vec())),
+            Some((first, rest)) => Some((space.pool.pin(Space::extent_first_page(*first))?, rest.to_vec())),
             None => None,
         };
-        Ok(Self { head_page, head_extents: extents, new_head, old_head })
+        Ok(Self { head_page, extents_for_head_page: extents, new_head, old_head })
     }
 
     /// Applies the change to the free list, and returns the list's new head.
@@ -203,12 +203,12 @@ impl ExtentRelease {
         if let Some((pin, _)) = &self.new_head {
             head_number = pin.id().get();
             let page = mtr.latch(space.control.page());
-            assert_eq!(u64_at(mtr.page(page).special(), control::FREE_HEAD_OFFSET), self.old_head);
-            mtr.change(page, &patch_u64(control::FREE_HEAD_OFFSET, &head_number.to_le_bytes()));
+            assert_eq!(u64_at(mtr.page(page).special(), control::FREE_LIST_HEAD_OFFSET), self.old_head);
+            mtr.change(page, &patch_u64(control::FREE_LIST_HEAD_OFFSET, &head_number.to_le_bytes()));
         }
-        if let (Some(pin), false) = (&self.head_page, self.head_extents.is_empty()) {
+        if let (Some(pin), false) = (&self.head_page, self.extents_for_head_page.is_empty()) {
             let page = mtr.latch(pin);
-            put(mtr, page, &self.head_extents);
+            put(mtr, page, &self.extents_for_head_page);
         }
         if let Some((pin, rest)) = &self.new_head {
             let page = mtr.latch(pin);

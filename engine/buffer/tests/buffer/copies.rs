@@ -42,7 +42,7 @@ impl BlockPair {
         self.space.read_unlatched(&self.relation, block, |page| Ok(u64_at(page.special(), 0))).unwrap()
     }
 
-    fn check(&self, expect: u64) {
+    fn assert_reads_return(&self, expect: u64) {
         (0..READS_TO_FORCE_COPY).for_each(|_| assert_eq!(self.get(0), expect));
     }
 }
@@ -50,24 +50,24 @@ impl BlockPair {
 #[test]
 fn copy_is_invalidated_by_a_change_and_by_eviction() {
     let (pair, of_another_pool) = (BlockPair::new(1), BlockPair::new(7));
-    pair.check(1);
-    of_another_pool.check(7);
-    pair.check(1);
+    pair.assert_reads_return(1);
+    of_another_pool.assert_reads_return(7);
+    pair.assert_reads_return(1);
     pair.set(2);
-    pair.check(2);
+    pair.assert_reads_return(2);
     assert!(pair.space.pool().evict(pair.space.block_page_id(&pair.relation, 0).unwrap()));
     pair.set(3);
-    pair.check(3);
+    pair.assert_reads_return(3);
 }
 
 #[test]
 fn reads_of_a_copy_count_as_hits_and_as_use() {
     let pair = BlockPair::new(1);
     let pool = pair.space.pool();
-    pair.check(1);
+    pair.assert_reads_return(1);
     pool.take_accessed_page_count();
     let hits = pool.stats().hits;
-    pair.check(1);
+    pair.assert_reads_return(1);
     assert_eq!(
         (pool.stats().hits - hits, pool.take_accessed_page_count(), pool.take_accessed_page_count()),
         (READS_TO_FORCE_COPY, 1, 0)

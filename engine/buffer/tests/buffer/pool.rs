@@ -134,7 +134,7 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
     volume.assert_pool_matches(&pool);
 
     // A crash at any consistency point leaves only complete transfers.
-    let cpls = volume.cpls();
+    let cpls = volume.consistency_points();
     for cpl in cpls[PAGES as usize..].iter().step_by(977) {
         let crashed = new_pool(&volume.simulate_crash(*cpl), 1000);
         let sum: u64 = (0..PAGES).map(|id| read_counter(&crashed, PageId::new(id))).sum();
@@ -153,13 +153,13 @@ fn page_above_the_vdl_is_not_evicted() {
     }
     // None of these pages is durable, so the pool grows beyond its capacity instead of evicting them.
     pool.evict_unpinned();
-    assert_eq!(pool.stats().pages, 49);
+    assert_eq!(pool.stats().cached_pages, 49);
     volume.resume_durability(Some(Lsn::new(20)));
     pool.evict_unpinned();
-    assert_eq!(pool.stats().pages, 30);
+    assert_eq!(pool.stats().cached_pages, 30);
     volume.resume_durability(None);
     (0..50).for_each(|id| assert_eq!(read_counter(&pool, PageId::new(id)), 0));
-    assert!(pool.stats().pages <= 5, "{:?}", pool.stats());
+    assert!(pool.stats().cached_pages <= 5, "{:?}", pool.stats());
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn a_fenced_instance_neither_reads_nor_writes() {
 
 #[test]
 #[should_panic(expected = "dropped without being committed")]
-fn a_changed_mtr_must_commit() {
+fn dropping_a_changed_mtr_without_commit_panics() {
     let pool = new_pool(&MemVolume::new(), 4);
     let pin = pool.pin(PageId::new(0)).unwrap();
     let mut mtr = pool.begin_mtr(1, 64).unwrap();

@@ -39,7 +39,7 @@ fn blocks_by_page(space: &Space) -> BTreeMap<PageId, (u32, u32)> {
 }
 
 /// Appends a block labelled with its relation and block number.
-fn extend(space: &Space, node: u32) {
+fn append_labelled_block(space: &Space, node: u32) {
     let relation = space.existing_relation(key(node)).unwrap();
     let (block, pin) = space.extend(&relation, kinds::HEAP, &[]).unwrap();
     let mut mtr = space.pool().begin_mtr(1, 64).unwrap();
@@ -50,7 +50,7 @@ fn extend(space: &Space, node: u32) {
     mtr.commit();
 }
 
-fn check_labels(space: &Space) {
+fn check_block_labels(space: &Space) {
     for (page, (node, block)) in blocks_by_page(space) {
         let pin = space.pool().pin(page).unwrap();
         assert_eq!(pin.read().kind(), kinds::HEAP, "{page}");
@@ -74,7 +74,7 @@ fn relations_grow_through_every_level_of_the_map() {
     for block in 0..target {
         assert_eq!(space.extend(&big, kinds::HEAP, &[]).unwrap().0, block);
         if block % 100 == 0 {
-            extend(&space, 2);
+            append_labelled_block(&space, 2);
         }
     }
     let before = blocks_by_page(&space);
@@ -112,9 +112,9 @@ fn only_freed_extents_are_reused() {
     space.create_relation(key(4), 0).unwrap();
     assert_eq!(space.create_relation(key(4), 0).unwrap_err().code().as_str(), "58P02");
     for _ in 0..1150 * 16 {
-        extend(&space, 4);
+        append_labelled_block(&space, 4);
     }
-    check_labels(&space);
+    check_block_labels(&space);
     // A mini-transaction allocates from only one page of the free list, so a map page may get a new extent.
     let slack = PageId::new(highest.get() + 2 * EXTENT_PAGES);
     assert!(
@@ -122,7 +122,7 @@ fn only_freed_extents_are_reused() {
         "freed extents are used before new ones"
     );
     volume.assert_pool_matches(space.pool());
-    check_labels(&open(&volume));
+    check_block_labels(&open(&volume));
 }
 
 #[test]
@@ -130,13 +130,13 @@ fn a_truncated_relation_grows_again() {
     let volume = MemVolume::new();
     let space = open(&volume);
     space.create_relation(key(1), 0).unwrap();
-    (0..50).for_each(|_| extend(&space, 1));
+    (0..50).for_each(|_| append_labelled_block(&space, 1));
     space.truncate(&space.existing_relation(key(1)).unwrap(), 5).unwrap();
     let space = open(&volume);
     assert_eq!(space.existing_relation(key(1)).unwrap().nblocks(), 5);
     assert_only_blocks_have_rows(&space);
-    (0..60).for_each(|_| extend(&space, 1));
-    check_labels(&space);
+    (0..60).for_each(|_| append_labelled_block(&space, 1));
+    check_block_labels(&space);
     volume.assert_pool_matches(space.pool());
 }
 
@@ -151,7 +151,7 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
     };
     for node in 1..40 {
         space.create_relation(key(node), xid_of(node)).unwrap();
-        (0..node * 4).for_each(|_| extend(&space, node));
+        (0..node * 4).for_each(|_| append_labelled_block(&space, node));
         if node % 3 == 0 {
             // The relation may already have been freed, if the transaction that created it aborted.
             let _ = space.drop_relation(key(node / 2 + 1), xid_of(node));
@@ -161,17 +161,17 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
             discard_all_free_extents(&space);
         }
     }
-    let cpls = volume.cpls();
+    let cpls = volume.consistency_points();
     for cpl in cpls[2..].iter().step_by(41) {
         let left = volume.simulate_crash(*cpl);
         let space = open(&left);
-        check_labels(&space);
+        check_block_labels(&space);
         space.free_dead_relations(&mut fate).unwrap();
         discard_all_free_extents(&space);
         assert_only_blocks_have_rows(&space);
         space.create_relation(key(99), 0).unwrap();
-        (0..100).for_each(|_| extend(&space, 99));
-        check_labels(&space);
+        (0..100).for_each(|_| append_labelled_block(&space, 99));
+        check_block_labels(&space);
         left.assert_pool_matches(space.pool());
     }
 }
@@ -189,8 +189,8 @@ fn threads_extend_and_create_without_sharing_a_page() {
                     let own = 100 + thread * 100 + round;
                     space.create_relation(key(own), 0).unwrap();
                     for _ in 0..20 {
-                        extend(space, own);
-                        extend(space, 1);
+                        append_labelled_block(space, own);
+                        append_labelled_block(space, 1);
                     }
                     if round % 2 == 0 {
                         space.drop_relation(key(own), 5).unwrap();
@@ -202,7 +202,7 @@ fn threads_extend_and_create_without_sharing_a_page() {
         }
     });
     assert_eq!(space.existing_relation(key(1)).unwrap().nblocks(), 4 * 50 * 20);
-    check_labels(&space);
+    check_block_labels(&space);
     volume.assert_pool_matches(space.pool());
     assert_eq!(blocks_by_page(&space), blocks_by_page(&open(&volume)));
 }
@@ -213,7 +213,7 @@ fn concurrent_sweeps_free_a_relation_once() {
     let space = open(&volume);
     for node in 1..400 {
         space.create_relation(key(node), 0).unwrap();
-        (0..3).for_each(|_| extend(&space, node));
+        (0..3).for_each(|_| append_labelled_block(&space, node));
         space.drop_relation(key(node), 5).unwrap();
         let start = Barrier::new(2);
         let sweep = || {
@@ -281,17 +281,17 @@ fn free_extents_are_discarded_once_and_never_read() {
     let volume = MemVolume::new();
     let space = open(&volume);
     space.create_relation(key(1), 7).unwrap();
-    (0..800 * 16).for_each(|_| extend(&space, 1));
+    (0..800 * 16).for_each(|_| append_labelled_block(&space, 1));
     space.free_dead_relations(&mut |_| Ok(TransactionOutcome::Aborted)).unwrap();
     // This is a two-page free list in the form that earlier releases left. Its first page is used up before anything is
     // discarded.
     let space = open(&volume);
     space.create_relation(key(2), 0).unwrap();
-    (0..200 * 16).for_each(|_| extend(&space, 2));
+    (0..200 * 16).for_each(|_| append_labelled_block(&space, 2));
     discard_all_free_extents(&space);
-    (0..20 * 16 - 1).for_each(|_| extend(&space, 2));
+    (0..20 * 16 - 1).for_each(|_| append_labelled_block(&space, 2));
     assert!(space.pool().stats().pages_fetched < 50, "{:?}", space.pool().stats());
-    check_labels(&space);
+    check_block_labels(&space);
     let end = volume.vdl();
     discard_all_free_extents(&open(&volume));
     assert_eq!(volume.vdl(), end);

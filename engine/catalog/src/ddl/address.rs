@@ -75,7 +75,7 @@ pub enum DependencyKind {
 
 impl DependencyKind {
     /// Returns the letter that represents this kind in `pg_depend.deptype`.
-    pub fn letter(self) -> char {
+    pub fn deptype_code(self) -> char {
         match self {
             DependencyKind::Normal => 'n',
             DependencyKind::Auto => 'a',

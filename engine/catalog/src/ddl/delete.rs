@@ -316,7 +316,7 @@ impl Ddl<'_> {
                 // Skip dependencies between columns of the same table.
                 continue;
             }
-            found.push((dependent, row.deptype != DependencyKind::Normal.letter()));
+            found.push((dependent, row.deptype != DependencyKind::Normal.deptype_code()));
         }
         found.sort_by(|(a, _), (b, _)| (b.object, b.class, a.sub_id).cmp(&(a.object, a.class, b.sub_id)));
         found.dedup_by(|(next, silently), (first, known)| {

@@ -54,7 +54,7 @@ impl Ddl<'_> {
             refclassid: referenced.class,
             refobjid: referenced.object,
             refobjsubid: referenced.sub_id,
-            deptype: kind.letter(),
+            deptype: kind.deptype_code(),
         })?;
         Ok(())
     }
@@ -143,7 +143,7 @@ impl Ddl<'_> {
         referenced_class: Option<Oid>,
     ) -> PgResult<()> {
         for (id, row) in self.find::<PgDepend>(index::DEPEND_DEPENDER, &object_key(object))? {
-            if kind.is_none_or(|kind| kind.letter() == row.deptype)
+            if kind.is_none_or(|kind| kind.deptype_code() == row.deptype)
                 && referenced_class.is_none_or(|class| class == row.refclassid)
             {
                 self.remove(id, &row)?;

@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, Oid};
 
 /// The object classes that can be extension members. An object of any other class is either part of such an object, or
 /// is shared between databases.
-const MEMBER_CLASSES: &[Oid] = &[
+const EXTENSION_MEMBER_CLASSES: &[Oid] = &[
     class::ACCESS_METHOD,
     class::CAST,
     class::COLLATION,
@@ -48,7 +48,7 @@ impl ExtensionScript {
     }
 
     pub(crate) fn record_inserted_row(&mut self, class: Oid, row: &[Datum]) {
-        if let (true, Some(Datum::Oid(oid))) = (MEMBER_CLASSES.contains(&class), row.first()) {
+        if let (true, Some(Datum::Oid(oid))) = (EXTENSION_MEMBER_CLASSES.contains(&class), row.first()) {
             self.created_objects.push(ObjectAddress::new(class, *oid));
         }
     }
@@ -103,7 +103,7 @@ impl Ddl<'_> {
 
     fn should_become_member(&self, object: ObjectAddress) -> PgResult<bool> {
         let dependencies = self.find_dependencies(object)?;
-        let has = |kind: DependencyKind| dependencies.iter().any(|row| row.deptype == kind.letter());
+        let has = |kind: DependencyKind| dependencies.iter().any(|row| row.deptype == kind.deptype_code());
         let is_part = match object.class {
             class::RELATION => {
                 let row = self.catalog_view().row_by_oid::<PgClass>(object.object)?;
@@ -155,7 +155,10 @@ impl Ddl<'_> {
     pub fn owning_extension(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         self.record_new_members()?;
         let rows = self.find_dependencies(object)?;
-        Ok(rows.iter().find(|row| row.deptype == DependencyKind::Extension.letter()).map(|row| row.refobjid))
+        Ok(rows
+            .iter()
+            .find(|row| row.deptype == DependencyKind::Extension.deptype_code())
+            .map(|row| row.refobjid))
     }
 
     /// Checks that CREATE OR REPLACE may replace an existing object. An extension script must not reuse an object that
@@ -182,7 +185,9 @@ impl Ddl<'_> {
 
     fn check_extension_member(&self, object: ObjectAddress, detail: &str) -> PgResult<()> {
         let Some(extension) = self.creating_extension() else { return Ok(()) };
-        if !MEMBER_CLASSES.contains(&object.class) || self.owning_extension(object)? == Some(extension) {
+        if !EXTENSION_MEMBER_CLASSES.contains(&object.class)
+            || self.owning_extension(object)? == Some(extension)
+        {
             return Ok(());
         }
         let name = self.catalog_view().row_by_oid::<PgExtension>(extension)?.extname;
@@ -256,7 +261,9 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn record_extension_privileges(&self, object: ObjectAddress) -> PgResult<()> {
         match self.creating_extension() {
-            Some(_) if MEMBER_CLASSES.contains(&object.class) => self.record_initial_privileges(object),
+            Some(_) if EXTENSION_MEMBER_CLASSES.contains(&object.class) => {
+                self.record_initial_privileges(object)
+            }
             _ => Ok(()),
         }
     }

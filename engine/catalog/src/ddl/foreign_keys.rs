@@ -39,7 +39,7 @@ const TRIGGER_TYPE_UPDATE: i16 = 16;
 
 /// Returns the OID of the trigger function for an ON DELETE action. The function for the same ON UPDATE action has the
 /// next OID.
-fn action_function(action: char) -> PgResult<Oid> {
+fn on_delete_function_oid(action: char) -> PgResult<Oid> {
     Ok(match action {
         'c' => 1646,
         'r' => 1648,
@@ -60,8 +60,8 @@ impl Ddl<'_> {
         if !row.conenforced {
             return Ok(());
         }
-        let on_delete = action_function(row.confdeltype)?;
-        let on_update = action_function(row.confupdtype)? + 1;
+        let on_delete = on_delete_function_oid(row.confdeltype)?;
+        let on_update = on_delete_function_oid(row.confupdtype)? + 1;
         self.add_action_trigger(&row, on_delete, TRIGGER_TYPE_DELETE, row.confdeltype)?;
         self.add_action_trigger(&row, on_update, TRIGGER_TYPE_UPDATE, row.confupdtype)?;
         self.change_relation(row.confrelid, |class| class.relhastriggers = true)
@@ -139,7 +139,7 @@ impl Ddl<'_> {
         self.change_constraint(constraint, |row| {
             (row.condeferrable, row.condeferred) = (deferrable, deferred)
         })?;
-        let no_action = action_function('a')?;
+        let no_action = on_delete_function_oid('a')?;
         for trigger in self.constraint_triggers(constraint)? {
             if trigger.is_foreign_key_check() || [no_action, no_action + 1].contains(&trigger.tgfoid) {
                 self.change_trigger(trigger.oid, |row| {
@@ -164,13 +164,13 @@ impl Ddl<'_> {
     ) -> PgResult<()> {
         // Only NO ACTION can be deferred to the end of the transaction.
         let deferrable = action == 'a' && row.condeferrable;
-        let trigger = trigger_row(row, function, event, deferrable);
+        let trigger = constraint_trigger_row(row, function, event, deferrable);
         let trigger = PgTrigger { tgrelid: row.confrelid, tgconstrrelid: row.conrelid, ..trigger };
         self.add_constraint_trigger(row.oid, trigger, "RI_ConstraintTrigger_a")
     }
 
     fn add_check_trigger(&self, row: &PgConstraint, function: Oid, event: i16) -> PgResult<()> {
-        let trigger = trigger_row(row, function, event, row.condeferrable);
+        let trigger = constraint_trigger_row(row, function, event, row.condeferrable);
         let trigger = PgTrigger { tgrelid: row.conrelid, tgconstrrelid: row.confrelid, ..trigger };
         self.add_constraint_trigger(row.oid, trigger, "RI_ConstraintTrigger_c")
     }
@@ -183,7 +183,12 @@ impl Ddl<'_> {
         }
         let trigger = PgTrigger {
             tgrelid: row.conrelid,
-            ..trigger_row(row, UNIQUE_KEY_RECHECK_FUNCTION, TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE, true)
+            ..constraint_trigger_row(
+                row,
+                UNIQUE_KEY_RECHECK_FUNCTION,
+                TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE,
+                true,
+            )
         };
         let prefix = if row.contype == 'p' { "PK_ConstraintTrigger" } else { "Unique_ConstraintTrigger" };
         self.add_constraint_trigger(row.oid, trigger, prefix)?;
@@ -236,7 +241,7 @@ impl Ddl<'_> {
     }
 }
 
-fn trigger_row(row: &PgConstraint, function: Oid, event: i16, deferrable: bool) -> PgTrigger {
+fn constraint_trigger_row(row: &PgConstraint, function: Oid, event: i16, deferrable: bool) -> PgTrigger {
     PgTrigger {
         oid: 0,
         tgrelid: 0,

@@ -121,7 +121,7 @@ impl Ddl<'_> {
         while !bytes.is_empty() {
             let within = (at % CHUNK_BYTES) as usize;
             let (part, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES as usize - within));
-            self.update_chunk(oid, at / CHUNK_BYTES, |data| {
+            self.update_large_object_chunk(oid, at / CHUNK_BYTES, |data| {
                 data.resize(data.len().max(within + part.len()), 0);
                 data[within..][..part.len()].copy_from_slice(part);
             })?;
@@ -136,7 +136,9 @@ impl Ddl<'_> {
     /// Fails if a catalog page cannot be written.
     pub fn truncate_large_object(&self, oid: Oid, length: u64) -> PgResult<()> {
         self.remove_chunks(oid, length / CHUNK_BYTES + 1)?;
-        self.update_chunk(oid, length / CHUNK_BYTES, |data| data.resize((length % CHUNK_BYTES) as usize, 0))
+        self.update_large_object_chunk(oid, length / CHUNK_BYTES, |data| {
+            data.resize((length % CHUNK_BYTES) as usize, 0)
+        })
     }
 
     pub(super) fn remove_chunks(&self, oid: Oid, first: u64) -> PgResult<()> {
@@ -147,7 +149,12 @@ impl Ddl<'_> {
         })
     }
 
-    fn update_chunk(&self, loid: Oid, number: u64, edit: impl FnOnce(&mut Vec<u8>)) -> PgResult<()> {
+    fn update_large_object_chunk(
+        &self,
+        loid: Oid,
+        number: u64,
+        edit: impl FnOnce(&mut Vec<u8>),
+    ) -> PgResult<()> {
         let found = self.find::<PgLargeobject>(index::LARGEOBJECT_LOID, &chunk_key(loid, number))?.pop();
         let data = found.as_ref().map(|(_, old)| old.data.clone()).unwrap_or_default();
         let mut new = PgLargeobject { loid, pageno: number as i32, data };

@@ -18,16 +18,16 @@ use redoubt_version::{PostgresVersion, is_built_in};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 type Row = Vec<Datum>;
-type Key = Vec<u8>;
+type RowKey = Vec<u8>;
 
 /// The initial rows of one catalog that differ between the old and the new PostgreSQL version, all in the new column
 /// layout.
 pub(super) struct CatalogDiff {
     catalog: &'static SystemCatalog,
     /// The old version's initial rows that the new version changes or removes.
-    old_rows: FxHashMap<Key, Row>,
+    old_rows: FxHashMap<RowKey, Row>,
     /// The new version's initial rows that are changed or added compared with the old version, in order.
-    new_rows: Vec<(Key, Row)>,
+    new_rows: Vec<(RowKey, Row)>,
     /// The OIDs of those built-in objects of the old version that a user is able to drop.
     droppable_oids: Vec<Oid>,
 }
@@ -152,9 +152,9 @@ fn row_oid(catalog: &SystemCatalog, row: &[Datum]) -> Option<Oid> {
 
 /// Returns the key that identifies an initial row across versions. For a function it includes the name, because
 /// PostgreSQL reuses the OIDs of removed functions.
-fn identifying_key(catalog: &SystemCatalog, row: &[Datum]) -> PgResult<Key> {
+fn identifying_key(catalog: &SystemCatalog, row: &[Datum]) -> PgResult<RowKey> {
     let (columns, mut key) =
-        (if catalog.oid == class::PROC { 2 } else { key_column_count(catalog.name) }, Key::new());
+        (if catalog.oid == class::PROC { 2 } else { key_column_count(catalog.name) }, RowKey::new());
     row[..columns].iter().try_for_each(|value| redoubt_access::value::encode(value, &mut key)).map(|()| key)
 }
 

@@ -57,7 +57,7 @@ impl MajorUpgrade {
 
     /// Whether the upgrade reorders a function's result columns. Deparsed SQL aliases those columns by position, so it
     /// would read the wrong ones.
-    pub fn reorders_results(&self, function: Oid) -> bool {
+    pub fn has_reordered_result_columns(&self, function: Oid) -> bool {
         self.built_in_changes.reordered_functions.contains(&function)
     }
 }

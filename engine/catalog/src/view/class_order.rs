@@ -30,7 +30,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
-    pub fn is_native_family(&self, method: Oid, family: Oid, type_oid: Oid) -> PgResult<bool> {
+    pub fn family_uses_builtin_support_fn(&self, method: Oid, family: Oid, type_oid: Oid) -> PgResult<bool> {
         let symbol = |family: Oid, input: Oid| -> PgResult<Option<Arc<str>>> {
             Ok(self.proc_by_oid(self.family_proc(family, input, input, 1)?)?.map(|row| row.prosrc.clone()))
         };
@@ -58,7 +58,8 @@ impl CatalogView<'_> {
             return Ok(None);
         }
         let function = self.family_proc(family, type_oid, type_oid, 1)?;
-        Ok((function != 0 && !self.is_native_family(BTREE, family, type_oid)?).then_some(function))
+        Ok((function != 0 && !self.family_uses_builtin_support_fn(BTREE, family, type_oid)?)
+            .then_some(function))
     }
 
     /// For a user-defined B-tree operator family that has its own comparison function, derives the sort order from the
@@ -67,7 +68,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Fails if a catalog page cannot be read.
     pub fn derived_order(&self, family: Oid, type_oid: Oid) -> PgResult<Option<DerivedOrder>> {
-        if is_built_in(family) || self.is_native_family(BTREE, family, type_oid)? {
+        if is_built_in(family) || self.family_uses_builtin_support_fn(BTREE, family, type_oid)? {
             return Ok(None);
         }
         let Some(default) = self.default_opclass(BTREE, type_oid)? else { return Ok(None) };

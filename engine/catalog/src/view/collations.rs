@@ -128,7 +128,7 @@ impl CatalogView<'_> {
         // Keys carry no type information, so a single collator applies either to all non-text components or to none of
         // them.
         let (mut of_text, mut of_others) = (None, None);
-        self.visit_components(type_oid, collation, &mut |part| {
+        self.visit_scalar_components(type_oid, collation, &mut |part| {
             match part {
                 ScalarComponent::Text(oid) => agree(&mut of_text, self.collation(oid)?.collator),
                 ScalarComponent::Citext(oid) => {
@@ -150,14 +150,14 @@ impl CatalogView<'_> {
                 collator
             }
         };
-        if is_mixed { self.collator_by_field(type_oid) } else { Ok(common) }
+        if is_mixed { self.per_field_collator(type_oid) } else { Ok(common) }
     }
 
     /// Returns a collator that holds a separate collator for each field, for a composite type or an array of one.
-    fn collator_by_field(&self, type_oid: Oid) -> PgResult<Option<&'static Collator>> {
+    fn per_field_collator(&self, type_oid: Oid) -> PgResult<Option<&'static Collator>> {
         let info = self.require_type_info(self.base_type(type_oid, -1)?.0)?;
         if info.typtype != 'c' {
-            return self.collator_by_field(info.elem);
+            return self.per_field_collator(info.elem);
         }
         let desc = self.composite_desc(info.oid)?;
         let mut fields = Vec::new();
@@ -174,7 +174,7 @@ impl CatalogView<'_> {
     /// Fails if a catalog page cannot be read.
     pub fn check_collation_version(&self, type_oid: Oid, collation: Oid) -> PgResult<Option<PgError>> {
         let mut warning = None;
-        self.visit_components(type_oid, collation, &mut |part| {
+        self.visit_scalar_components(type_oid, collation, &mut |part| {
             let (ScalarComponent::Text(oid) | ScalarComponent::Citext(oid)) = part else { return Ok(()) };
             // Keys under the `builtin` provider are the strings themselves, so they do not depend on a version.
             let stored = match oid {
@@ -215,7 +215,7 @@ impl CatalogView<'_> {
     }
 
     /// Visits the scalar components of a type, recursing into array elements and composite fields.
-    fn visit_components(
+    fn visit_scalar_components(
         &self,
         type_oid: Oid,
         collation: Oid,
@@ -230,18 +230,18 @@ impl CatalogView<'_> {
         }
         let info = self.require_type_info(self.base_type(type_oid, -1)?.0)?;
         match info.typtype {
-            _ if builtin_type(info.oid).is_some() => self.visit_components(info.oid, collation, visit),
+            _ if builtin_type(info.oid).is_some() => self.visit_scalar_components(info.oid, collation, visit),
             'c' => {
                 let desc = self.composite_desc(info.oid)?;
                 let mut live = desc.attrs.iter().filter(|attr| !attr.dropped);
-                live.try_for_each(|attr| self.visit_components(attr.type_oid, attr.collation, visit))
+                live.try_for_each(|attr| self.visit_scalar_components(attr.type_oid, attr.collation, visit))
             }
             'b' if info.elem == 0 => visit(if collation == 0 {
                 ScalarComponent::OtherExtensionType
             } else {
                 ScalarComponent::Citext(collation)
             }),
-            _ => self.visit_components(info.elem, collation, visit),
+            _ => self.visit_scalar_components(info.elem, collation, visit),
         }
     }
 }

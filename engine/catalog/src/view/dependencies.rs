@@ -38,7 +38,7 @@ impl Dependencies {
         Dependencies {
             recorded_state,
             keys,
-            last_verified_state: state_fields(recorded_state).map(AtomicU64::new),
+            last_verified_state: catalog_state_to_array(recorded_state).map(AtomicU64::new),
         }
     }
 
@@ -72,7 +72,7 @@ impl Clone for Dependencies {
 }
 
 #[inline]
-fn state_fields(state: CatalogState) -> [u64; 2] {
+fn catalog_state_to_array(state: CatalogState) -> [u64; 2] {
     [state.version.get(), state.local_change_generation]
 }
 
@@ -172,7 +172,7 @@ impl<'a> CatalogView<'a> {
     /// Whether the recorded lookups still have the same results in this view.
     #[inline]
     pub fn satisfies_dependencies(&self, dependencies: &Dependencies) -> bool {
-        let state = self.state().map(state_fields);
+        let state = self.state().map(catalog_state_to_array);
         state == Some(dependencies.last_verified_state.each_ref().map(|part| part.load(Relaxed)))
             || self.are_keys_unchanged(dependencies, state)
     }
@@ -222,7 +222,7 @@ impl<'a> CatalogView<'a> {
         let owner = |catalog: Oid, object: Oid, kind: DependencyKind| {
             let rows: Vec<PgDepend> =
                 probe_rows_without_ids(self.store, DEPEND_DEPENDER, &[catalog, object].map(Datum::Oid))?;
-            PgResult::Ok(rows.into_iter().find(|row| row.deptype == kind.letter()))
+            PgResult::Ok(rows.into_iter().find(|row| row.deptype == kind.deptype_code()))
         };
         let Some(class) = owner(PgAmop::CATALOG.oid, member, DependencyKind::Internal)? else {
             return Ok(None);

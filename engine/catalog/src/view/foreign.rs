@@ -28,7 +28,7 @@ impl CatalogView<'_> {
     ///
     /// # Errors
     /// `55000` if the wrapper has no handler.
-    pub fn usable_wrapper(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
+    pub fn foreign_data_wrapper_with_handler(&self, server: Oid) -> PgResult<PgForeignDataWrapper> {
         let wrapper = self.wrapper_of_server(server)?;
         if wrapper.fdwhandler != 0 {
             return Ok(wrapper);
@@ -40,16 +40,16 @@ impl CatalogView<'_> {
     /// Whether a server's wrapper uses the `postgres_fdw` handler.
     ///
     /// # Errors
-    /// Same as [`CatalogView::usable_wrapper`].
+    /// Same as [`CatalogView::foreign_data_wrapper_with_handler`].
     pub fn is_postgres_fdw_server(&self, server: Oid) -> PgResult<bool> {
-        let handler: PgProc = self.row_by_oid(self.usable_wrapper(server)?.fdwhandler)?;
+        let handler: PgProc = self.row_by_oid(self.foreign_data_wrapper_with_handler(server)?.fdwhandler)?;
         Ok(&*handler.prosrc == "postgres_fdw:postgres_fdw_handler()")
     }
 
     /// Checks that a foreign table's rows can be modified, which only `postgres_fdw` supports.
     ///
     /// # Errors
-    /// `0A000` for any other wrapper. Otherwise the same as [`CatalogView::usable_wrapper`].
+    /// `0A000` for any other wrapper. Otherwise the same as [`CatalogView::foreign_data_wrapper_with_handler`].
     pub fn check_foreign_table_writable(&self, table: &crate::Relation, verb: &str) -> PgResult<()> {
         if self.is_postgres_fdw_server(self.foreign_table(table.oid)?.ftserver)? {
             return Ok(());

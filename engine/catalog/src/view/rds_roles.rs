@@ -86,12 +86,12 @@ impl CatalogView<'_> {
     /// Returns the OID of an RDS role, if it exists and has [`RdsRole::MARKER_SETTING`] on.
     pub fn rds_role(&self, which: RdsRole) -> PgResult<Option<Oid>> {
         let Some(row) = self.role_by_name(which.name())? else { return Ok(None) };
-        Ok(self.has_rds_setting(row.oid)?.then_some(row.oid))
+        Ok(self.has_rds_role_marker(row.oid)?.then_some(row.oid))
     }
 
     /// Whether a role has [`RdsRole::MARKER_SETTING`], which marks it as an RDS role, turned on in its settings for all
     /// databases.
-    pub fn has_rds_setting(&self, role: Oid) -> PgResult<bool> {
+    pub fn has_rds_role_marker(&self, role: Oid) -> PgResult<bool> {
         let rows: Vec<PgDbRoleSetting> = self.probe(index::DB_ROLE_SETTING, &[0, role].map(Datum::Oid))?;
         Ok(rows.iter().flat_map(|row| &row.setconfig).any(|list| RdsRole::has_marker_setting(list)))
     }
@@ -127,7 +127,7 @@ impl CatalogView<'_> {
     /// Whether acting as `role` would give `user` new access to superuser privileges or to the server's files.
     pub fn would_grant_server_access(&self, role: Oid, user: Oid) -> PgResult<bool> {
         for reached in self.role_and_memberships(role, false)? {
-            if self.has_server_access(reached)? && !self.may_set_role(user, reached)? {
+            if self.has_superuser_or_file_access(reached)? && !self.may_set_role(user, reached)? {
                 return Ok(true);
             }
         }
@@ -163,7 +163,7 @@ impl CatalogView<'_> {
 
     /// Whether a role's own attributes or grants, in any database, give it access to superuser privileges or to the
     /// server's files.
-    fn has_server_access(&self, role: Oid) -> PgResult<bool> {
+    fn has_superuser_or_file_access(&self, role: Oid) -> PgResult<bool> {
         if SERVER_FILE_ACCESS_ROLES.contains(&role) || self.is_superuser(role)? {
             return Ok(true);
         }

@@ -7,7 +7,7 @@ use redoubt_functions::types as t;
 const PG_CATALOG: u32 = 11;
 const PUBLIC_SCHEMA: u32 = 2200;
 
-fn with_view(ask: impl Fn(&CatalogView<'_>)) {
+fn run_uncached_and_cached(ask: impl Fn(&CatalogView<'_>)) {
     let catalog = MemoryCatalog::new();
     // The second run is served from the cache.
     ask(&catalog.view());
@@ -16,7 +16,7 @@ fn with_view(ask: impl Fn(&CatalogView<'_>)) {
 
 #[test]
 fn schemas_and_relations() {
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         assert_eq!(view.namespace_by_name("public").unwrap().unwrap().oid, PUBLIC_SCHEMA);
         assert!(view.namespace_by_name("nowhere").unwrap().is_none());
         let class = view.relation_by_name(PG_CATALOG, "pg_class").unwrap().unwrap();
@@ -41,7 +41,7 @@ fn schemas_and_relations() {
 
 #[test]
 fn index_lookups() {
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         let class = view.relation_by_oid(1259).unwrap().unwrap();
         let indexes = view.relation_indexes(&class).unwrap();
         let by_name = &indexes[1];
@@ -65,7 +65,7 @@ fn index_lookups() {
 
 #[test]
 fn functions_and_operators() {
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         let lower = view.procs_by_name("lower").unwrap();
         let mut arguments: Vec<_> = lower.iter().map(|p| p.proargtypes.clone()).collect();
         arguments.sort();
@@ -96,7 +96,7 @@ fn sum_int4_aggregate(view: &CatalogView<'_>) -> std::sync::Arc<PgAggregate> {
 
 #[test]
 fn type_lookups() {
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         let int4 = view.type_by_name(PG_CATALOG, "int4").unwrap().unwrap();
         assert_eq!((int4.oid, int4.typlen, int4.info.array_type), (t::INT4, 4, t::INT4_ARRAY));
         assert_eq!(view.array_element(t::INT4_ARRAY).unwrap(), Some(t::INT4));
@@ -114,7 +114,7 @@ fn type_lookups() {
 
 #[test]
 fn binary_coercions() {
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         for (source, target, expect) in [
             (t::VARCHAR, t::TEXT, true),
             (t::TEXT, t::VARCHAR, true),
@@ -135,7 +135,7 @@ fn binary_coercions() {
 
 #[test]
 fn operator_classes() {
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         for (method, type_oid, expect) in [
             (BTREE, t::INT4, Some("int4_ops")),
             (BTREE, t::VARCHAR, Some("text_ops")),
@@ -165,7 +165,7 @@ fn operator_classes() {
 
 #[test]
 fn roles_and_databases() {
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         assert_eq!(view.role_by_name("postgres").unwrap().unwrap().oid, 10);
         assert_eq!(view.role_and_memberships(3373, true).unwrap(), [3373, 3374, 3375, 3377]);
         // The database owner is a member of pg_database_owner.
@@ -180,7 +180,7 @@ fn roles_and_databases() {
 fn reg_type_names_are_parsed_and_printed() {
     use redoubt_functions::RegKind::*;
     let path = &[PUBLIC_SCHEMA];
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         for (kind, text, expect) in [
             (Class, "pg_class", Ok(Some(1259))),
             (Class, "PG_class", Ok(Some(1259))),
@@ -268,7 +268,7 @@ fn reg_type_names_are_parsed_and_printed() {
 #[test]
 fn privileges_depend_on_role() {
     use redoubt_catalog::acl::Privileges;
-    with_view(|view| {
+    run_uncached_and_cached(|view| {
         let relation = |name| view.relation_by_name(PG_CATALOG, name).unwrap().unwrap();
         let (class, authid) = (relation("pg_class"), relation("pg_authid"));
         let on = |role, relation| view.privileges_on_relation(role, relation).unwrap();

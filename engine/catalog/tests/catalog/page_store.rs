@@ -35,7 +35,7 @@ impl Server {
 
     /// Simulates a crash, and starts a new server on the resulting volume.
     fn crash_and_restart(&self) -> Server {
-        let last = *self.volume.cpls().last().unwrap();
+        let last = *self.volume.consistency_points().last().unwrap();
         Server::open(self.volume.simulate_crash(last))
     }
 

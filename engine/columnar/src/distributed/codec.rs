@@ -1,15 +1,15 @@
 //! Serialisation of tasks: one line of JSON with the state shared by all nodes, then the plan in `datafusion-proto`
 //! format, in which this crate's nodes, predicates and aggregates are embedded as JSON.
 
-use super::MeterExec;
-use super::peers::Peers;
+use super::NodeStatsExec;
+use super::peers::PeerConnections;
 use super::task::TaskExec;
 use crate::aggregate::{AggregateKind, PgAggregate};
 use crate::cache::ColumnId;
-use crate::error::{SentError, to_datafusion};
+use crate::error::{SerializedError, to_datafusion};
 use crate::evaluate::{EvalContext, ProgramMetadata};
-use crate::heap_scan::{HeapScanExec, ScanSource, SnapshotGuard, TaskShare};
-use crate::key_filter::KeyFilter;
+use crate::heap_scan::{HeapScanExec, ScanSource, SnapshotGuard, TaskTableShare};
+use crate::key_filter::JoinKeyFilter;
 use crate::predicate::Predicate;
 use crate::program_exec::{BatchOp, BatchProcessor, OutputColumn, ProgramExec, output_schema};
 use crate::repeat::RepeatExec;
@@ -54,7 +54,7 @@ struct TaskHeader<'a> {
     frame: Vec<SerializedDatum>,
     settings: Settings,
     now_us: i64,
-    answers: Vec<Option<Result<Cow<'a, SubqueryResult>, SentError>>>,
+    answers: Vec<Option<Result<Cow<'a, SubqueryResult>, SerializedError>>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -119,7 +119,7 @@ fn read_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 /// The codec through which `datafusion-distributed` sends a [`TaskExec`].
 pub(super) enum TaskCodec {
     Sending(Arc<EvalContext>),
-    Receiving(Arc<Peers>),
+    Receiving(Arc<PeerConnections>),
 }
 
 impl PhysicalExtensionCodec for TaskCodec {
@@ -133,7 +133,7 @@ impl PhysicalExtensionCodec for TaskCodec {
             return internal_err!("{} is no task to send", node.name());
         };
         let answers = eval_context.subquery_results.iter().map(|answer| {
-            answer.get().map(|answer| answer.as_ref().map(Cow::Borrowed).map_err(SentError::from_error))
+            answer.get().map(|answer| answer.as_ref().map(Cow::Borrowed).map_err(SerializedError::from_error))
         });
         let head = TaskHeader {
             snapshot: (task.snapshot().lsn().get(), task.snapshot().xmin()),
@@ -177,17 +177,17 @@ impl PhysicalExtensionCodec for TaskCodec {
 
 /// The state that a read replica needs to build the plan nodes of a task that it has received.
 struct ReceivedTaskState {
-    peers: Arc<Peers>,
+    peers: Arc<PeerConnections>,
     eval_context: Arc<EvalContext>,
     snapshot: Snapshot,
     metrics: ExecutionPlanMetricsSet,
     /// The runtime join filters of the task, keyed by their IDs. If another task collects a filter's keys, the filter
     /// stays empty here and passes all rows.
-    key_filters: Mutex<HashMap<u64, Arc<KeyFilter>>>,
+    key_filters: Mutex<HashMap<u64, Arc<JoinKeyFilter>>>,
 }
 
 impl ReceivedTaskState {
-    fn new(peers: &Arc<Peers>, head: TaskHeader<'_>) -> Result<ReceivedTaskState> {
+    fn new(peers: &Arc<PeerConnections>, head: TaskHeader<'_>) -> Result<ReceivedTaskState> {
         let (lsn, xmin) = (Lsn::new(head.snapshot.0), head.snapshot.1);
         peers.readers.wait_for_lsn(lsn);
         let snapshot = peers.engine.txns().borrow_snapshot(lsn, xmin).map_err(to_datafusion)?;
@@ -199,7 +199,7 @@ impl ReceivedTaskState {
         );
         for (known, answer) in around.subquery_results.iter().zip(head.answers) {
             if let Some(answer) = answer {
-                known.get_or_init(|| answer.map(Cow::into_owned).map_err(SentError::into_error));
+                known.get_or_init(|| answer.map(Cow::into_owned).map_err(SerializedError::into_error));
             }
         }
         let (peers, eval_context) = (peers.clone(), Arc::new(around));
@@ -224,16 +224,16 @@ impl ReceivedTaskState {
     fn build_scan(&self, scan: SerializedScan, context: &TaskContext) -> Result<HeapScanExec> {
         let task = context.session_config().get_extension::<DistributedTaskContext>();
         let share = match task {
-            _ if scan.tasks == 1 => TaskShare::ALL,
+            _ if scan.tasks == 1 => TaskTableShare::ALL,
             Some(task) if task.task_count == scan.tasks => {
-                TaskShare { task_index: task.task_index, task_count: scan.tasks }
+                TaskTableShare { task_index: task.task_index, task_count: scan.tasks }
             }
             _ => return internal_err!("a scan is divided among other tasks than its stage"),
         };
         let source = ScanSource {
             heap: self.peers.engine.heap(RelNode(scan.storage), scan.table).map_err(to_datafusion)?,
             snapshot: self.snapshot.clone(),
-            cache_bytes: self.peers.cache_bytes,
+            cache_limit_bytes: self.peers.cache_bytes,
             pushdown: None,
             guard: SnapshotGuard::new(&Arc::default()),
         };
@@ -292,7 +292,7 @@ impl PhysicalExtensionCodec for NodeCodec {
                 work: ops.clone(),
                 outputs: outputs.clone(),
             }
-        } else if let Some(meter) = node.downcast_ref::<MeterExec>() {
+        } else if let Some(meter) = node.downcast_ref::<NodeStatsExec>() {
             SerializedNode::Meter(meter.node.0)
         } else if node.is::<RerunExec>() {
             SerializedNode::Rerun
@@ -322,7 +322,7 @@ impl PhysicalExtensionCodec for NodeCodec {
                 let (eval_context, work) = (receiver.eval_context.clone(), receiver.link_key_filters(work));
                 Arc::new(ProgramExec::new(eval_context, None, input.clone(), columns, work, outputs))
             }
-            (SerializedNode::Meter(node), [input]) => Arc::new(MeterExec {
+            (SerializedNode::Meter(node), [input]) => Arc::new(NodeStatsExec {
                 node: NodeId(node),
                 input: input.clone(),
                 metrics: receiver.metrics.clone(),

@@ -2,7 +2,7 @@
 //! sends them their tasks, and runs the top stage itself.
 
 use super::codec::TaskCodec;
-use super::peers::{Peers, TASK_OPTIONS_HEADER, TaskOptions, reader_url};
+use super::peers::{PeerConnections, TASK_OPTIONS_HEADER, TaskOptions, reader_url};
 use super::stages::StagePlanner;
 use super::task::TaskExec;
 use super::{DistributionOptions, meter};
@@ -42,18 +42,18 @@ const CONNECTION_BUFFER_BYTES: usize = 4 << 20;
 
 /// The readers chosen to run one query.
 #[derive(Clone)]
-pub(crate) struct ReaderSet {
-    peers: Arc<Peers>,
+pub(crate) struct ChosenReaders {
+    peers: Arc<PeerConnections>,
     pub reader_ids: Vec<u64>,
     pub min_split_blocks: u32,
     /// The metrics from the coordinator and from finished tasks.
     pub metrics: ExecutionPlanMetricsSet,
 }
 
-impl ReaderSet {
+impl ChosenReaders {
     /// Chooses the read replicas that run a statement. Returns `None` unless at least two of them can see the same data
     /// as the statement. A replica cannot see state that is private to the statement's transaction.
-    pub(crate) fn choose(distribution: &DistributionOptions, ctx: &ExecContext<'_>) -> Option<ReaderSet> {
+    pub(crate) fn choose(distribution: &DistributionOptions, ctx: &ExecContext<'_>) -> Option<ChosenReaders> {
         let txn = ctx.storage.txn;
         let is_private = txn.top_xid().is_some()
             || txn.has_used_temp_objects()
@@ -64,10 +64,10 @@ impl ReaderSet {
         let (peers, mut reader_ids) =
             (distribution.peers.clone(), distribution.peers.readers.available_readers());
         reader_ids.truncate(distribution.max_readers);
-        (reader_ids.len() > 1).then(|| ReaderSet {
+        (reader_ids.len() > 1).then(|| ChosenReaders {
             peers,
             reader_ids,
-            min_split_blocks: distribution.min_blocks,
+            min_split_blocks: distribution.min_split_table_blocks,
             metrics: Default::default(),
         })
     }
@@ -94,7 +94,7 @@ impl ReaderSet {
         eval_context: &Arc<EvalContext>,
         snapshot: (Snapshot, SnapshotGuard),
     ) -> impl Future<Output = Result<(ExecPlanRef, Arc<TaskContext>)>> + use<> {
-        let (memory_bytes, file_bytes) = (executor.memory_bytes, executor.spill_space.file_bytes);
+        let (memory_bytes, file_bytes) = (executor.memory_bytes, executor.work_limits.temp_file_limit_bytes);
         let options = TaskOptions { build: self.peers.build_id.clone(), memory_bytes, file_bytes };
         let query = Arc::new(DistributedQuery { reader_set: self.clone(), options, snapshot });
         // A reader gets the same part of a table every time, so it finds the data in its caches.
@@ -131,7 +131,7 @@ impl QueryPlanner for PrebuiltPlanPlanner {
 }
 
 struct DistributedQuery {
-    reader_set: ReaderSet,
+    reader_set: ChosenReaders,
     options: TaskOptions,
     snapshot: (Snapshot, SnapshotGuard),
 }

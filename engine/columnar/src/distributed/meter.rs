@@ -17,7 +17,7 @@ use std::task::Poll;
 use std::time::Instant;
 
 #[derive(Debug)]
-pub(crate) struct MeterExec {
+pub(crate) struct NodeStatsExec {
     pub node: NodeId,
     pub input: Arc<dyn ExecutionPlan>,
     /// The metrics set shared by all nodes of a task.
@@ -36,13 +36,13 @@ pub(super) fn sum_node_stats(meters: &MetricsSet, node: NodeId) -> NodeStats {
     NodeStats { loops, rows, total_ms: nanoseconds as f64 / 1e6, ..NodeStats::default() }
 }
 
-impl DisplayAs for MeterExec {
+impl DisplayAs for NodeStatsExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "MeterExec({})", self.node.0)
     }
 }
 
-impl ExecutionPlan for MeterExec {
+impl ExecutionPlan for NodeStatsExec {
     fn name(&self) -> &str {
         "MeterExec"
     }
@@ -66,7 +66,7 @@ impl ExecutionPlan for MeterExec {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(MeterExec { input: children.swap_remove(0), metrics: self.metrics.clone(), ..*self }))
+        Ok(Arc::new(NodeStatsExec { input: children.swap_remove(0), metrics: self.metrics.clone(), ..*self }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

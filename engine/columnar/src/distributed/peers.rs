@@ -1,6 +1,6 @@
 //! An instance's gRPC connections: outgoing to each read replica, and incoming from each instance that sends it tasks.
 
-use super::ReaderDirectory;
+use super::ReadReplicaDirectory;
 use super::codec::TaskCodec;
 use crate::error::to_datafusion;
 use crate::run::{configure_session, new_runtime_env, runtime};
@@ -42,8 +42,8 @@ pub(super) struct TaskOptions {
 }
 
 /// An instance's connections and resources for distributed queries.
-pub struct Peers {
-    pub(super) readers: Arc<dyn ReaderDirectory>,
+pub struct PeerConnections {
+    pub(super) readers: Arc<dyn ReadReplicaDirectory>,
     /// Identifies the build. Plan encodings and partitioning hashes are compatible only within one build.
     pub(super) build_id: String,
     pub(super) engine: Arc<Engine>,
@@ -66,16 +66,16 @@ fn into_async_socket(socket: UnixStream) -> io::Result<tokio::net::UnixStream> {
     tokio::net::UnixStream::from_std(socket)
 }
 
-impl Peers {
+impl PeerConnections {
     /// Creates the state for an instance running this `version` of the program, with a column cache of `cache_bytes`.
     pub fn new(
-        readers: Arc<dyn ReaderDirectory>,
+        readers: Arc<dyn ReadReplicaDirectory>,
         version: &str,
         engine: Arc<Engine>,
         cache_bytes: usize,
         temporary_directory: PathBuf,
-    ) -> Arc<Peers> {
-        Arc::new(Peers {
+    ) -> Arc<PeerConnections> {
+        Arc::new(PeerConnections {
             readers,
             build_id: format!("{version} on {}", std::env::consts::ARCH),
             engine,
@@ -120,7 +120,8 @@ impl Peers {
             self.temporary_directory.clone(),
             self.next_task_id.fetch_sub(1, Ordering::Relaxed),
         );
-        let work = WorkLimits { file_bytes: terms.file_bytes, ..WorkLimits::with_defaults(&space) };
+        let work =
+            WorkLimits { temp_file_limit_bytes: terms.file_bytes, ..WorkLimits::with_defaults(&space) };
         let config =
             configure_session(context.builder.config().take().unwrap_or_default(), terms.memory_bytes)
                 .with_distributed_user_codec(TaskCodec::Receiving(self.clone()))
@@ -148,7 +149,7 @@ impl Peers {
 }
 
 /// Resolves the channels from a task to the tasks that it reads from.
-struct PeerChannelResolver(Arc<Peers>);
+struct PeerChannelResolver(Arc<PeerConnections>);
 
 #[async_trait]
 impl ChannelResolver for PeerChannelResolver {

@@ -3,7 +3,7 @@
 //! Every read replica can read every table. So a stage splits one input among its tasks, and each task gets the other
 //! inputs in full: it reads them itself if they are small, and receives them by broadcast otherwise.
 
-use super::MeterExec;
+use super::NodeStatsExec;
 use crate::heap_scan::HeapScanExec;
 use crate::program_exec::ProgramExec;
 use crate::rerun::RerunExec;
@@ -26,9 +26,9 @@ type ExecPlanRef = Arc<dyn ExecutionPlan>;
 
 /// Where a plan node runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Placement {
+enum TaskPlacement {
     /// The node runs in whichever task needs its rows, and its subtree is left unchanged.
-    Anywhere,
+    InAnyTask,
     /// The node runs in every task of its stage, and each task processes a share of the rows. Such a node has several
     /// partitions. So if an ancestor needs all rows together, the plan already has a node between the two that merges
     /// the partitions.
@@ -48,19 +48,20 @@ impl StagePlanner {
     /// distribute.
     pub(super) fn split(self, plan: &ExecPlanRef) -> Result<Option<ExecPlanRef>> {
         let (plan, placement) = self.place_node(plan)?;
-        assert!(placement != Placement::Distributed, "the top has one partition");
-        Ok((placement == Placement::Gathered).then_some(plan))
+        assert!(placement != TaskPlacement::Distributed, "the top has one partition");
+        Ok((placement == TaskPlacement::Gathered).then_some(plan))
     }
 
-    fn place_node(self, node: &ExecPlanRef) -> Result<(ExecPlanRef, Placement)> {
+    fn place_node(self, node: &ExecPlanRef) -> Result<(ExecPlanRef, TaskPlacement)> {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
             let is_large = scan.table_blocks >= self.min_split_blocks && has_multiple_partitions(node);
-            let divided =
-                || (Arc::new(scan.split_among_tasks(self.task_count)) as ExecPlanRef, Placement::Distributed);
-            return Ok(if is_large { divided() } else { (node.clone(), Placement::Anywhere) });
+            let divided = || {
+                (Arc::new(scan.split_among_tasks(self.task_count)) as ExecPlanRef, TaskPlacement::Distributed)
+            };
+            return Ok(if is_large { divided() } else { (node.clone(), TaskPlacement::InAnyTask) });
         }
         if node.is::<StreamingTableExec>() {
-            return Ok((node.clone(), Placement::Anywhere));
+            return Ok((node.clone(), TaskPlacement::InAnyTask));
         }
         if let Some(join) = node.downcast_ref::<HashJoinExec>() {
             return self.place_join(node, *join.join_type());
@@ -73,24 +74,24 @@ impl StagePlanner {
         }
         let (input, placement) = self.place_node(node.children()[0])?;
         Ok(match placement {
-            Placement::Anywhere => (node.clone(), placement),
-            Placement::Gathered => (with_children(node, [input])?, placement),
+            TaskPlacement::InAnyTask => (node.clone(), placement),
+            TaskPlacement::Gathered => (with_children(node, [input])?, placement),
             // Partial aggregation returns few rows, so they are gathered in one task.
-            Placement::Distributed
+            TaskPlacement::Distributed
                 if node.is::<CoalescePartitionsExec>() || repartitions_partial_aggregate(node) =>
             {
-                (with_children(node, [self.gather(input)?])?, Placement::Gathered)
+                (with_children(node, [self.gather(input)?])?, TaskPlacement::Gathered)
             }
             // Each task merges its own partitions first. They share a network buffer, which a single partition could
             // fill.
-            Placement::Distributed if node.is::<SortPreservingMergeExec>() => {
-                (with_children(node, [self.gather(with_children(node, [input])?)?])?, Placement::Gathered)
+            TaskPlacement::Distributed if node.is::<SortPreservingMergeExec>() => {
+                (with_children(node, [self.gather(with_children(node, [input])?)?])?, TaskPlacement::Gathered)
             }
-            Placement::Distributed if node.is::<RepartitionExec>() => (
+            TaskPlacement::Distributed if node.is::<RepartitionExec>() => (
                 Arc::new(NetworkShuffleExec::try_new(with_children(node, [input])?, self.task_count)?),
                 placement,
             ),
-            Placement::Distributed => (with_children(node, [input])?, placement),
+            TaskPlacement::Distributed => (with_children(node, [input])?, placement),
         })
     }
 
@@ -100,75 +101,77 @@ impl StagePlanner {
 
     /// Decides where a join runs. An outer, semi or anti join can be distributed only by splitting the side whose rows
     /// it preserves. An inner join can be distributed by splitting its probe side.
-    fn place_join(self, node: &ExecPlanRef, kind: JoinType) -> Result<(ExecPlanRef, Placement)> {
+    fn place_join(self, node: &ExecPlanRef, kind: JoinType) -> Result<(ExecPlanRef, TaskPlacement)> {
         let (table, probe) = (node.children()[0], node.children()[1]);
         let (placed_probe, probe_place) = self.place_node(probe)?;
         let by_probe =
             matches!(kind, JoinType::Inner | JoinType::Right | JoinType::RightSemi | JoinType::RightAnti);
-        if by_probe && probe_place == Placement::Distributed && can_run_remotely(table) {
+        if by_probe && probe_place == TaskPlacement::Distributed && can_run_remotely(table) {
             return Ok((
                 with_children(node, [self.broadcast(table)?, placed_probe])?,
-                Placement::Distributed,
+                TaskPlacement::Distributed,
             ));
         }
         let by_table = matches!(kind, JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti);
         if by_table
             && has_multiple_partitions(node)
-            && is_repeatable(probe)
-            && let (rows, Placement::Distributed) = self.place_node(unwrap_build_input(table))?
+            && is_same_on_every_instance(probe)
+            && let (rows, TaskPlacement::Distributed) = self.place_node(unwrap_build_input(table))?
         {
             return Ok((
                 with_children(node, [replace_build_input(table, rows)?, probe.clone()])?,
-                Placement::Distributed,
+                TaskPlacement::Distributed,
             ));
         }
         // The probe side's rows are not gathered, because its scans could then not filter by the build side's keys.
-        let (probe, probe_place) = if probe_place == Placement::Distributed {
-            (probe.clone(), Placement::Anywhere)
+        let (probe, probe_place) = if probe_place == TaskPlacement::Distributed {
+            (probe.clone(), TaskPlacement::InAnyTask)
         } else {
             (placed_probe, probe_place)
         };
         Ok(match (self.place_node(table)?, probe_place) {
-            ((_, Placement::Anywhere), Placement::Anywhere) => (node.clone(), Placement::Anywhere),
-            ((table, _), _) => (with_children(node, [table, probe])?, Placement::Gathered),
+            ((_, TaskPlacement::InAnyTask), TaskPlacement::InAnyTask) => {
+                (node.clone(), TaskPlacement::InAnyTask)
+            }
+            ((table, _), _) => (with_children(node, [table, probe])?, TaskPlacement::Gathered),
         })
     }
 
     /// Makes a join's build side available in full to every task.
     fn broadcast(self, build_side: &ExecPlanRef) -> Result<ExecPlanRef> {
         let (rows, place) = self.place_node(unwrap_build_input(build_side))?;
-        if place == Placement::Anywhere && is_repeatable(build_side) {
+        if place == TaskPlacement::InAnyTask && is_same_on_every_instance(build_side) {
             return Ok(build_side.clone());
         }
-        let producers = if place == Placement::Distributed { self.task_count } else { 1 };
+        let producers = if place == TaskPlacement::Distributed { self.task_count } else { 1 };
         // `datafusion-distributed` multiplies this count by the number of consuming tasks.
         let rows = Arc::new(BroadcastExec::new(rows, 1));
         replace_build_input(build_side, Arc::new(NetworkBroadcastExec::try_new(rows, producers)?))
     }
 
     /// Decides where a union runs. Either all of its inputs are distributed across tasks, or none is.
-    fn place_union(self, node: &ExecPlanRef) -> Result<(ExecPlanRef, Placement)> {
+    fn place_union(self, node: &ExecPlanRef) -> Result<(ExecPlanRef, TaskPlacement)> {
         let placed =
             node.children().into_iter().map(|input| self.place_node(input)).collect::<Result<Vec<_>>>()?;
-        if placed.iter().all(|(_, place)| *place == Placement::Anywhere) {
-            return Ok((node.clone(), Placement::Anywhere));
+        if placed.iter().all(|(_, place)| *place == TaskPlacement::InAnyTask) {
+            return Ok((node.clone(), TaskPlacement::InAnyTask));
         }
         let mut divided = Vec::new();
         for (input, place) in &placed {
-            divided.extend(if *place == Placement::Distributed {
+            divided.extend(if *place == TaskPlacement::Distributed {
                 Some(input.clone())
             } else {
                 self.distribute_scan(input)?
             });
         }
         if divided.len() == placed.len() {
-            return Ok((with_children(node, divided)?, Placement::Distributed));
+            return Ok((with_children(node, divided)?, TaskPlacement::Distributed));
         }
         let whole =
-            |(input, place)| if place == Placement::Distributed { self.gather(input) } else { Ok(input) };
+            |(input, place)| if place == TaskPlacement::Distributed { self.gather(input) } else { Ok(input) };
         Ok((
             with_children(node, placed.into_iter().map(whole).collect::<Result<Vec<_>>>()?)?,
-            Placement::Gathered,
+            TaskPlacement::Gathered,
         ))
     }
 
@@ -178,7 +181,7 @@ impl StagePlanner {
         if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
             return Ok(Some(Arc::new(scan.split_among_tasks(self.task_count))));
         }
-        if !node.is::<ProgramExec>() && !node.is::<MeterExec>() {
+        if !node.is::<ProgramExec>() && !node.is::<NodeStatsExec>() {
             return Ok(None);
         }
         self.distribute_scan(node.children()[0])?.map(|input| with_children(node, [input])).transpose()
@@ -226,6 +229,6 @@ fn can_run_remotely(node: &ExecPlanRef) -> bool {
 }
 
 /// Whether a subtree returns the same rows on every instance. One with a limit might not.
-fn is_repeatable(node: &ExecPlanRef) -> bool {
+fn is_same_on_every_instance(node: &ExecPlanRef) -> bool {
     can_run_remotely(node) && !any_node(node, |node| node.is::<GlobalLimitExec>() || node.fetch().is_some())
 }

@@ -76,7 +76,11 @@ impl BucketWriter {
     }
 
     /// Creates a writer with a single bucket, which preserves the order of its rows.
-    pub(crate) fn single(env: Arc<RuntimeEnv>, schema: SchemaRef, compute_time: Time) -> BucketWriter {
+    pub(crate) fn with_single_bucket(
+        env: Arc<RuntimeEnv>,
+        schema: SchemaRef,
+        compute_time: Time,
+    ) -> BucketWriter {
         BucketWriter::new(
             BucketSpec { env, schema, keys: Vec::new(), nulls_go_to_any_bucket: false, compute_time },
             0,

@@ -6,7 +6,7 @@ mod keys;
 mod without_partial;
 
 use super::buckets::{BatchStream, Bucket, BucketSpec, BucketWriter, evaluate};
-use super::{ExecPlanRef, OperatorContext};
+use super::{ExecPlanRef, SpillingNodeContext};
 use crate::aggregate::PgAggregate;
 use crate::program_exec::schema_of_types;
 use crate::run::BATCH_ROWS;
@@ -25,12 +25,12 @@ use keys::new_key_table;
 use std::sync::Arc;
 
 /// The number of groups that fit in the CPU cache.
-const CPU_CACHE_GROUPS: usize = 1 << 15;
+const GROUPS_IN_CPU_CACHE: usize = 1 << 15;
 /// A table with at most this many groups is never spilled, since even an empty table takes memory.
 const MIN_GROUPS_TO_SPILL: usize = 256;
 const SPILL_BUCKET_COUNT: usize = 32;
 
-pub(super) fn execute(input: BatchStream, operator: OperatorContext) -> Result<BatchStream> {
+pub(super) fn execute_aggregation(input: BatchStream, operator: SpillingNodeContext) -> Result<BatchStream> {
     let has_parts = |function: &Arc<AggregateFunctionExpr>| {
         function
             .fun()
@@ -40,7 +40,7 @@ pub(super) fn execute(input: BatchStream, operator: OperatorContext) -> Result<B
     };
     Ok(match as_aggregate(&operator.node).aggr_expr().iter().all(has_parts) {
         true => SpillingAggregator::new(operator)?.into_result_stream(vec![(input, 0)]),
-        false => without_partial::execute(input, operator),
+        false => without_partial::aggregate_stream(input, operator),
     })
 }
 
@@ -50,7 +50,7 @@ fn as_aggregate(groups: &ExecPlanRef) -> &AggregateExec {
 
 /// The hash table of the groups in memory.
 struct GroupTable {
-    keys: Box<dyn GroupValues>,
+    group_keys: Box<dyn GroupValues>,
     /// The accumulator of each aggregate call, with the number of columns in its state.
     accumulators: Vec<(Box<dyn GroupsAccumulator>, usize)>,
     /// The group index of each row of the last batch.
@@ -65,19 +65,20 @@ impl GroupTable {
             Ok((function.create_groups_accumulator()?, function.state_fields()?.len()))
         };
         let accumulators = as_aggregate(groups).aggr_expr().iter().map(call).collect::<Result<_>>()?;
-        Ok(GroupTable { keys: new_key_table(keys)?, accumulators, group_indices: Vec::new() })
+        Ok(GroupTable { group_keys: new_key_table(keys)?, accumulators, group_indices: Vec::new() })
     }
 
     fn add_rows(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
         self.group_indices.resize(batch.num_rows(), 0);
-        self.keys.intern(&evaluate(&groups.group_expr().input_exprs(), batch)?, &mut self.group_indices)?;
+        self.group_keys
+            .intern(&evaluate(&groups.group_expr().input_exprs(), batch)?, &mut self.group_indices)?;
         for (((call, _), function), filter) in
             self.accumulators.iter_mut().zip(groups.aggr_expr()).zip(groups.filter_expr())
         {
             let (args, filter) =
                 (evaluate(&function.expressions(), batch)?, evaluate(filter.as_slice(), batch)?);
             let filter = filter.first().map(|flags| flags.as_boolean());
-            call.update_batch(&args, &self.group_indices, filter, self.keys.len())?;
+            call.update_batch(&args, &self.group_indices, filter, self.group_keys.len())?;
         }
         Ok(())
     }
@@ -85,21 +86,21 @@ impl GroupTable {
     /// Merges a batch of partial states, whose columns are the keys followed by the states.
     fn add_states(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
         let (keys, mut states) = batch.columns().split_at(groups.group_expr().expr().len());
-        self.keys.intern(keys, &mut self.group_indices)?;
+        self.group_keys.intern(keys, &mut self.group_indices)?;
         for (call, width) in &mut self.accumulators {
             let own = states.split_off(..*width).expect("every call has its columns");
-            call.merge_batch(own, &self.group_indices, self.keys.len())?;
+            call.merge_batch(own, &self.group_indices, self.group_keys.len())?;
         }
         Ok(())
     }
 
     fn bytes(&self) -> usize {
-        self.keys.size() + self.accumulators.iter().map(|(call, _)| call.size()).sum::<usize>()
+        self.group_keys.size() + self.accumulators.iter().map(|(call, _)| call.size()).sum::<usize>()
     }
 
     /// Whether most rows of the last batch belong to recently created groups, as when keys are unique or clustered.
     fn mostly_hits_recent_groups(&self) -> bool {
-        let old = self.keys.len().saturating_sub(CPU_CACHE_GROUPS);
+        let old = self.group_keys.len().saturating_sub(GROUPS_IN_CPU_CACHE);
         self.group_indices.iter().filter(|group| **group < old).count() * 2 < self.group_indices.len()
     }
 
@@ -110,8 +111,8 @@ impl GroupTable {
         schema: &SchemaRef,
         emit: fn(&mut dyn GroupsAccumulator) -> Result<Vec<ArrayRef>>,
     ) -> Result<RecordBatch> {
-        let mut columns = self.keys.emit(EmitTo::All)?;
-        self.keys.clear_shrink(0);
+        let mut columns = self.group_keys.emit(EmitTo::All)?;
+        self.group_keys.clear_shrink(0);
         for (call, _) in &mut self.accumulators {
             columns.extend(emit(call.as_mut())?);
         }
@@ -124,23 +125,23 @@ impl GroupTable {
 }
 
 struct SpillingAggregator {
-    operator: OperatorContext,
+    operator: SpillingNodeContext,
     table: GroupTable,
-    state_spec: BucketSpec,
+    state_bucket_spec: BucketSpec,
     memory: MemoryReservation,
     /// The inputs still to be aggregated, each with the number of times it has been partitioned.
     pending_inputs: Vec<(BatchStream, u64)>,
 }
 
 impl SpillingAggregator {
-    fn new(operator: OperatorContext) -> Result<SpillingAggregator> {
+    fn new(operator: SpillingNodeContext) -> Result<SpillingAggregator> {
         let (groups, context) = (&operator.node, &operator.context);
         let (count, schema) = (as_aggregate(groups).group_expr().expr().len(), groups.schema());
         let mut types: Vec<_> = schema.fields()[..count].iter().map(|key| key.data_type().clone()).collect();
         for function in as_aggregate(groups).aggr_expr() {
             types.extend(function.state_fields()?.iter().map(|field| field.data_type().clone()));
         }
-        let state_spec = BucketSpec {
+        let state_bucket_spec = BucketSpec {
             env: context.runtime_env(),
             schema: schema_of_types(types),
             keys: (0..count).map(|at| Arc::new(Column::new(&format!("c{at}"), at)) as _).collect(),
@@ -149,7 +150,7 @@ impl SpillingAggregator {
         };
         Ok(SpillingAggregator {
             table: GroupTable::new(groups)?,
-            state_spec,
+            state_bucket_spec,
             memory: MemoryConsumer::new("groups").with_can_spill(true).register(context.memory_pool()),
             pending_inputs: Vec::new(),
             operator,
@@ -157,20 +158,20 @@ impl SpillingAggregator {
     }
 
     fn into_result_stream(self, pending_inputs: Vec<(BatchStream, u64)>) -> BatchStream {
-        stream::try_unfold(SpillingAggregator { pending_inputs, ..self }, SpillingAggregator::next)
+        stream::try_unfold(SpillingAggregator { pending_inputs, ..self }, SpillingAggregator::next_results)
             .try_flatten()
             .boxed()
     }
 
     /// Returns the next part of the results, or `None` at the end.
-    async fn next(mut self) -> Result<Option<(BatchStream, SpillingAggregator)>> {
+    async fn next_results(mut self) -> Result<Option<(BatchStream, SpillingAggregator)>> {
         self.memory.free();
         while let Some((input, level)) = self.pending_inputs.pop() {
             let buckets =
                 self.aggregate_input(input, level).await?.into_iter().filter(|bucket| bucket.rows > 0);
             self.pending_inputs.extend(buckets.map(|bucket| (bucket.read(), level + 1)));
-            if !self.table.keys.is_empty() {
-                let timer = self.state_spec.compute_time.timer();
+            if !self.table.group_keys.is_empty() {
+                let timer = self.state_bucket_spec.compute_time.timer();
                 let all = self.table.take_results(&self.operator.node)?;
                 timer.done();
                 self.memory.resize(self.memory.size().min(all.get_array_memory_size()));
@@ -188,17 +189,17 @@ impl SpillingAggregator {
         let add = if has_states { GroupTable::add_states } else { GroupTable::add_rows };
         let (mut buckets, mut max_groups) = (None, usize::MAX);
         while let Some(batch) = input.try_next().await? {
-            let timer = self.state_spec.compute_time.timer();
+            let timer = self.state_bucket_spec.compute_time.timer();
             add(&mut self.table, as_aggregate(&self.operator.node), &batch)?;
             timer.done();
-            if self.table.keys.len() <= max_groups && self.try_reserve_table() {
+            if self.table.group_keys.len() <= max_groups && self.try_reserve_table_memory() {
                 continue;
             }
             if buckets.is_none() && self.table.mostly_hits_recent_groups() {
-                max_groups = CPU_CACHE_GROUPS;
+                max_groups = GROUPS_IN_CPU_CACHE;
             }
             self.spill(buckets.get_or_insert_with(|| {
-                BucketWriter::new(self.state_spec.clone(), level, SPILL_BUCKET_COUNT)
+                BucketWriter::new(self.state_bucket_spec.clone(), level, SPILL_BUCKET_COUNT)
             }))
             .await?;
         }
@@ -207,22 +208,22 @@ impl SpillingAggregator {
         buckets.finish()
     }
 
-    fn try_reserve_table(&self) -> bool {
+    fn try_reserve_table_memory(&self) -> bool {
         let bytes = self.table.bytes();
-        if self.table.keys.len() <= MIN_GROUPS_TO_SPILL {
+        if self.table.group_keys.len() <= MIN_GROUPS_TO_SPILL {
             self.memory.resize(bytes);
         }
         self.operator.try_reserve(&self.memory, bytes)
     }
 
     async fn spill(&mut self, buckets: &BucketWriter) -> Result<()> {
-        if self.table.keys.is_empty() {
+        if self.table.group_keys.is_empty() {
             return Ok(());
         }
-        let timer = self.state_spec.compute_time.timer();
-        let all = self.table.drain(&self.state_spec.schema, |call| call.state(EmitTo::All))?;
+        let timer = self.state_bucket_spec.compute_time.timer();
+        let all = self.table.drain(&self.state_bucket_spec.schema, |call| call.state(EmitTo::All))?;
         timer.done();
-        let parts = all.num_rows().div_ceil(2 * CPU_CACHE_GROUPS);
+        let parts = all.num_rows().div_ceil(2 * GROUPS_IN_CPU_CACHE);
         for part in 0..parts {
             let [start, end] = [part, part + 1].map(|at| all.num_rows() * at / parts);
             buckets.write(&all.slice(start, end - start))?;

@@ -8,7 +8,7 @@ mod spilled;
 mod table;
 
 use super::buckets::{BatchStream, BucketSpec, BucketWriter};
-use super::{ExecPlanRef, OperatorContext, with_reservation};
+use super::{ExecPlanRef, SpillingNodeContext, with_reservation};
 use datafusion::common::runtime::JoinSet;
 use datafusion_common::{DataFusionError, Result, internal_datafusion_err};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use table::{BuildBuffer, BuildSideSize, join_side_keys};
 
 /// The number of buckets for an input of unknown size.
-const INITIAL_BUCKETS: usize = 32;
+const INITIAL_BUCKET_COUNT: usize = 32;
 
 /// One value per DataFusion partition. Each partition takes its own value exactly once.
 struct PerPartition<T>(Mutex<Vec<Option<T>>>);
@@ -40,14 +40,14 @@ impl<T> PerPartition<T> {
 type BuildFuture = Shared<BoxFuture<'static, Result<Arc<PerPartition<BatchStream>>, Arc<DataFusionError>>>>;
 
 #[derive(Default)]
-pub(super) struct SharedBuild(OnceLock<PerPartition<BuildFuture>>);
+pub(super) struct SharedJoinBuild(OnceLock<PerPartition<BuildFuture>>);
 
-impl SharedBuild {
-    pub(super) fn execute(&self, operator: OperatorContext, partition: usize) -> Result<BatchStream> {
+impl SharedJoinBuild {
+    pub(super) fn execute(&self, operator: SpillingNodeContext, partition: usize) -> Result<BatchStream> {
         let starts = self.0.get_or_init(|| {
             let partitions = operator.partition_count();
             let start = Arc::new(operator)
-                .build()
+                .build_and_start_join()
                 .map(|started| started.map(PerPartition::new).map(Arc::new).map_err(Arc::new));
             PerPartition::new(std::iter::repeat_n(start.boxed().shared(), partitions))
         });
@@ -61,7 +61,7 @@ fn as_join(join: &ExecPlanRef) -> &HashJoinExec {
     join.downcast_ref().expect("a hash join")
 }
 
-impl OperatorContext {
+impl SpillingNodeContext {
     fn new_reservation(&self) -> MemoryReservation {
         MemoryConsumer::new("a hash join").register(self.context.memory_pool())
     }
@@ -84,7 +84,7 @@ impl OperatorContext {
     }
 
     /// Reads the build side and, if that spills, the probe side too. Returns the output stream of each partition.
-    async fn build(self: Arc<Self>) -> Result<Vec<BatchStream>> {
+    async fn build_and_start_join(self: Arc<Self>) -> Result<Vec<BatchStream>> {
         let (join, memory) = (as_join(&self.node), self.new_reservation());
         let (mut input, mut table) =
             (join.left().execute(0, self.context.clone())?.boxed(), BuildBuffer::new(join));
@@ -113,7 +113,7 @@ impl OperatorContext {
         rest: BatchStream,
         memory: MemoryReservation,
     ) -> Result<Vec<BatchStream>> {
-        let (tables, buffer_bytes) = (self.new_buckets(0, 0, INITIAL_BUCKETS), self.buffer_bytes());
+        let (tables, buffer_bytes) = (self.new_buckets(0, 0, INITIAL_BUCKET_COUNT), self.buffer_bytes());
         tables.add(buffered.into_batches(), buffer_bytes).await?;
         memory.free();
         tables.add(rest, buffer_bytes).await?;
@@ -123,7 +123,7 @@ impl OperatorContext {
             let batches = stream::iter(tables).flat_map(|bucket| bucket.read()).boxed();
             return self.join_in_memory(batches, memory).await;
         }
-        let (probes, mut tasks) = (Arc::new(self.new_buckets(1, 0, INITIAL_BUCKETS)), JoinSet::new());
+        let (probes, mut tasks) = (Arc::new(self.new_buckets(1, 0, INITIAL_BUCKET_COUNT)), JoinSet::new());
         for input in self.start_probe_inputs()? {
             let probes = probes.clone();
             tasks.spawn(async move { probes.add(input, buffer_bytes).await });

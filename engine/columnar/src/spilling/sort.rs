@@ -1,7 +1,7 @@
 //! External sort of one partition: rows that fit in memory are sorted and written as a run, and the runs are merged.
 
 use super::buckets::{BatchStream, Bucket, BucketWriter};
-use super::{OperatorContext, stream_source, with_reservation};
+use super::{SpillingNodeContext, stream_source, with_reservation};
 use crate::run::BATCH_ROWS;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -33,7 +33,7 @@ struct SortedRun {
     merge_level: usize,
 }
 
-pub(super) fn execute(input: BatchStream, operator: OperatorContext) -> BatchStream {
+pub(super) fn execute_sort(input: BatchStream, operator: SpillingNodeContext) -> BatchStream {
     stream::once(operator.sort(input)).try_flatten().boxed()
 }
 
@@ -45,10 +45,10 @@ pub(crate) fn sort_stream(
     metrics: ExecutionPlanMetricsSet,
 ) -> BatchStream {
     let node = Arc::new(SortExec::new(order, Arc::new(EmptyExec::new(schema))));
-    execute(input, OperatorContext { node, context, metrics })
+    execute_sort(input, SpillingNodeContext { node, context, metrics })
 }
 
-impl OperatorContext {
+impl SpillingNodeContext {
     async fn sort(self, mut input: BatchStream) -> Result<BatchStream> {
         let memory = MemoryConsumer::new("a sort").with_can_spill(true).register(self.context.memory_pool());
         let (mut batches, mut counter, mut runs) = (Vec::new(), RecordBatchMemoryCounter::new(), Vec::new());
@@ -102,7 +102,11 @@ impl OperatorContext {
         batch_rows: usize,
         merge_level: usize,
     ) -> Result<SortedRun> {
-        let file = BucketWriter::single(self.context.runtime_env(), self.node.schema(), self.compute_time());
+        let file = BucketWriter::with_single_bucket(
+            self.context.runtime_env(),
+            self.node.schema(),
+            self.compute_time(),
+        );
         while let Some(batch) = sorted.try_next().await? {
             for start in (0..batch.num_rows()).step_by(batch_rows) {
                 file.write(&batch.slice(start, batch_rows.min(batch.num_rows() - start)))?;

@@ -3,7 +3,7 @@
 
 use super::{HashSet, SubqueryReader};
 use crate::choose::unsupported_error;
-use crate::evaluate::{Batch, Column, EvalContext};
+use crate::evaluate::{BatchSlots, Column, EvalContext};
 use crate::flow::Selection;
 use crate::packed::PackedColumn;
 use crate::repr::Repr;
@@ -111,8 +111,8 @@ impl QuantifiedComparison {
         row: &[u8],
         left_operands: &[Column],
         count: usize,
-    ) -> PgResult<Batch<'s>> {
-        let (mut batch, mut values) = (Batch::new(eval_context, count), ValueReader::new(row));
+    ) -> PgResult<BatchSlots<'s>> {
+        let (mut batch, mut values) = (BatchSlots::new(eval_context, count), ValueReader::new(row));
         for (slot, left) in self.left_slots.iter().zip(left_operands) {
             match left {
                 Column::Constant(value) => batch.set_constant(*slot, value.clone()),

@@ -24,7 +24,7 @@ type NullMask = usize;
 type Members = HashSet<Box<[u8]>>;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct InSet {
+pub(crate) struct InSubquerySet {
     /// The type that each column is compared as.
     types: Vec<Oid>,
     /// The members that consist of a single integer.
@@ -38,11 +38,16 @@ pub(crate) struct InSet {
     blanked: Box<[OnceLock<Members>; 1 << MAX_KEY_COLUMNS]>,
 }
 
-impl InSet {
+impl InSubquerySet {
     /// Builds the set from a subquery's rows. Returns `None` if there are none.
-    pub(super) fn from_rows(keys: &[HashedKey], rows: &mut SubqueryReader<'_>) -> PgResult<Option<InSet>> {
-        let mut set =
-            InSet { types: keys.iter().map(|key| key.equality.type_oid).collect(), ..InSet::default() };
+    pub(super) fn from_rows(
+        keys: &[HashedKey],
+        rows: &mut SubqueryReader<'_>,
+    ) -> PgResult<Option<InSubquerySet>> {
+        let mut set = InSubquerySet {
+            types: keys.iter().map(|key| key.equality.type_oid).collect(),
+            ..InSubquerySet::default()
+        };
         let (mut values, mut bytes, copies) = (Vec::new(), Vec::new(), (1 << keys.len()) - 1);
         while rows.next()? {
             values.clear();
@@ -68,7 +73,7 @@ impl InSet {
         if own == all {
             return Ok(Datum::Null);
         }
-        let members = if own == 0 { &self.others } else { self.members_with_nulls(own) };
+        let members = if own == 0 { &self.others } else { self.members_with_columns_nulled(own) };
         let mut is_unknown = false;
         for nulls in self.nulls.iter().map(|theirs| theirs | own) {
             let is_found = match as_single_integer(values) {
@@ -101,7 +106,7 @@ impl InSet {
         Ok(())
     }
 
-    fn members_with_nulls(&self, nulls: NullMask) -> &Members {
+    fn members_with_columns_nulled(&self, nulls: NullMask) -> &Members {
         let blank = |mut rest: &[u8]| {
             let mut bytes = Vec::new();
             for at in 0..self.types.len() {

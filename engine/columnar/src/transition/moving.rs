@@ -2,7 +2,9 @@
 //! state as in the row executor, so float sums round identically. Without an inverse transition function, the state is
 //! rebuilt whenever a row leaves the frame.
 
-use super::{GroupState, advance_state, call_transition_function, direct_arguments, finalize, find_call};
+use super::{
+    GroupState, advance_state, call_transition_function, direct_arguments, finalize, find_aggregate_call,
+};
 use crate::accumulate::passes_filter;
 use crate::aggregate::PgAggregate;
 use crate::repr::{ColumnBuilder, ColumnReader};
@@ -37,7 +39,7 @@ impl<'a> MovingAggregate<'a> {
         values: &'a [ArrayRef],
         filter: Option<&'a BooleanArray>,
     ) -> PgResult<Self> {
-        let call = find_call(&aggregate.eval_context, node, at)?;
+        let call = find_aggregate_call(&aggregate.eval_context, node, at)?;
         let readers = values
             .iter()
             .zip(&aggregate.arg_reprs)

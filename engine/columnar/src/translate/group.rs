@@ -2,7 +2,7 @@
 
 use super::layout::type_name;
 use super::sort::SortColumn;
-use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, reject};
+use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, untranslatable};
 use crate::aggregate::{AggregateKind, PgAggregate};
 use crate::program_exec::{BatchOp, OutputColumn};
 use crate::repeat::RepeatExec;
@@ -68,11 +68,11 @@ pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregat
 /// Whether an aggregate call's result is independent of input order, except for which of several equal values it
 /// returns.
 fn is_order_insensitive(call: &AggCall) -> bool {
-    const ORDER_INSENSITIVE_NAMES: &str = "count min max bool_and bool_or every bit_and bit_or bit_xor";
+    const ORDER_INSENSITIVE_AGGREGATES: &str = "count min max bool_and bool_or every bit_and bit_or bit_xor";
     let Expr::Aggregate(aggregate) = &call.expr else { return false };
     !call.order.is_empty()
         || ORDER_INSENSITIVE_OIDS.contains(&aggregate.proc_oid)
-        || ORDER_INSENSITIVE_NAMES.split(' ').any(|name| *aggregate.name == *name)
+        || ORDER_INSENSITIVE_AGGREGATES.split(' ').any(|name| *aggregate.name == *name)
 }
 
 /// Whether equal values of a key have identical bytes. This includes `char(n)` and `numeric(p,s)`, whose padding and
@@ -92,7 +92,7 @@ pub(super) fn has_bytewise_equality(plan: &Plan, key: &GroupKey) -> bool {
 /// Whether an expression is an `extract` of a field that has no fractional part.
 fn is_integer_extract(plan: &Plan, expr: &Expr) -> bool {
     const EXTRACT_OIDS: std::ops::RangeInclusive<Oid> = 6199..=6204;
-    const INTEGER_FIELDS: &str =
+    const INTEGER_EXTRACT_FIELDS: &str =
         "millennium century decade year isoyear quarter month week day dow isodow doy hour minute";
     if let Expr::Var(var) = expr
         && let RangeKind::Computed(exprs) = &plan.ranges[var.rt].kind
@@ -102,7 +102,7 @@ fn is_integer_extract(plan: &Plan, expr: &Expr) -> bool {
     let Expr::Call(call) = expr else { return false };
     let Some(Expr::Const { value: Datum::Text(field), .. }) = call.args.first() else { return false };
     EXTRACT_OIDS.contains(&call.proc_oid)
-        && INTEGER_FIELDS.split(' ').any(|whole| field.eq_ignore_ascii_case(whole))
+        && INTEGER_EXTRACT_FIELDS.split(' ').any(|whole| field.eq_ignore_ascii_case(whole))
 }
 
 /// An aggregate call, with the positions of its arguments in the input.
@@ -139,7 +139,7 @@ impl AggregateBuilder {
     /// Adds a grouping key. The slot `out` receives the key's value from the group's first row.
     fn add_key(&mut self, plan: &Plan, key: &GroupKey, repr: Repr, out: Slot) -> TranslateResult<()> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
-            return reject("grouping by a custom operator");
+            return untranslatable("grouping by a custom operator");
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
         if has_bytewise_equality(plan, key) {
@@ -270,7 +270,7 @@ impl Translator<'_> {
         // The row executor feeds some sets from sorted rows.
         if self.grouping_set_count > MAX_GROUPING_SETS || !aggregation.calls.iter().all(is_order_insensitive)
         {
-            return reject("GROUPING SETS that are many, or depend on the order of rows,");
+            return untranslatable("GROUPING SETS that are many, or depend on the order of rows,");
         }
         let mut slots = aggregation.key_output_slots.clone();
         slots.extend(
@@ -305,7 +305,7 @@ impl Translator<'_> {
     /// flags show how many times.
     pub(super) fn translate_set_op(&mut self, node: &SetOperationNode) -> TranslateResult<TranslatedNode> {
         if !node.hashed || node.keys.is_empty() {
-            return reject("this form of INTERSECT and EXCEPT");
+            return untranslatable("this form of INTERSECT and EXCEPT");
         }
         let (built, mut grouping) = (self.translate_node(node.child)?, AggregateBuilder::default());
         for key in &node.keys {
@@ -355,14 +355,16 @@ impl Translator<'_> {
 
     /// Checks that an aggregate call can be translated, and returns its arguments.
     pub(super) fn check_aggregate_arguments(&mut self, call: &AggCall) -> TranslateResult<Vec<(Slot, Repr)>> {
-        let Expr::Aggregate(aggregate) = &call.expr else { return reject("an aggregate without a name") };
+        let Expr::Aggregate(aggregate) = &call.expr else {
+            return untranslatable("an aggregate without a name");
+        };
         if !is_built_in(aggregate.proc_oid) {
-            return reject(format!("aggregate {}", aggregate.name));
+            return untranslatable(format!("aggregate {}", aggregate.name));
         }
         if let Some(type_oid) = aggregate.arg_types.iter().find(|type_oid| !is_built_in(**type_oid))
             && !matches!(&*aggregate.name, "count" | "min" | "max")
         {
-            return reject(format!("aggregate {} of {}", aggregate.name, type_name(*type_oid)));
+            return untranslatable(format!("aggregate {} of {}", aggregate.name, type_name(*type_oid)));
         }
         let only_counts =
             &*aggregate.name == "count" && call.distinct.iter().flatten().all(|key| key.collator.is_none());
@@ -370,14 +372,17 @@ impl Translator<'_> {
             && !only_counts
             && !collation::is_known_without_catalog(aggregate.input_collation)
         {
-            return reject(format!(
+            return untranslatable(format!(
                 "aggregate {} under another collation than the database's",
                 aggregate.name
             ));
         }
         let is_constant = |arg: &Expr| matches!(arg, Expr::Const { .. } | Expr::Param { .. });
         if call.is_hypothetical || !aggregate.args[..aggregate.direct_args].iter().all(is_constant) {
-            return reject(format!("ordered-set aggregate {} with these direct arguments", aggregate.name));
+            return untranslatable(format!(
+                "ordered-set aggregate {} with these direct arguments",
+                aggregate.name
+            ));
         }
         self.check_program(&call.program)?;
         if let Some(filter) = &call.filter {
@@ -404,7 +409,9 @@ impl Translator<'_> {
         call: &AggCall,
         grouping: &mut AggregateBuilder,
     ) -> TranslateResult<()> {
-        let Expr::Aggregate(aggregate) = &call.expr else { return reject("an aggregate without a name") };
+        let Expr::Aggregate(aggregate) = &call.expr else {
+            return untranslatable("an aggregate without a name");
+        };
         let (kind, mut args) =
             (aggregate_kind(self.plan, id, at, call), self.check_aggregate_arguments(call)?);
         for key in sort_keys(call).iter().filter(|_| matches!(kind, AggregateKind::Call(..))) {
@@ -413,7 +420,11 @@ impl Translator<'_> {
             args.push((slot, self.layout_or_encoded(slot)));
         }
         let Ok(result_repr) = self.base_type_layout(call.result_type) else {
-            return reject(format!("aggregate {} of {}", aggregate.name, type_name(call.result_type)));
+            return untranslatable(format!(
+                "aggregate {} of {}",
+                aggregate.name,
+                type_name(call.result_type)
+            ));
         };
         self.set_layout(call.out, result_repr)?;
         let number = grouping.ops.len();
@@ -513,10 +524,10 @@ impl Translator<'_> {
             true => SpillingExec::wrap(Arc::new(groups)),
             false => Arc::new(groups),
         };
-        if by_keys && (has_many_groups || !in_parts) && self.partitions > 1 {
+        if by_keys && (has_many_groups || !in_parts) && self.partition_count > 1 {
             let hash = by.expr().iter().map(|(expr, _)| expr.clone()).collect();
             let spread =
-                Arc::new(RepartitionExec::try_new(input, Partitioning::Hash(hash, self.partitions))?);
+                Arc::new(RepartitionExec::try_new(input, Partitioning::Hash(hash, self.partition_count))?);
             return Ok(TranslatedNode {
                 exec: spilling(make(AggregateMode::SinglePartitioned, by, filters, spread)?),
                 columns,
@@ -532,7 +543,7 @@ impl Translator<'_> {
         let no_filters = vec![None; functions.len()];
         let exec = if by_keys {
             let hash = final_by.expr().iter().map(|(expr, _)| expr.clone()).collect();
-            let spread = RepartitionExec::try_new(partial, Partitioning::Hash(hash, self.partitions))?;
+            let spread = RepartitionExec::try_new(partial, Partitioning::Hash(hash, self.partition_count))?;
             make(AggregateMode::FinalPartitioned, final_by, no_filters, Arc::new(spread))?
         } else {
             let one = Arc::new(CoalescePartitionsExec::new(partial));

@@ -2,9 +2,9 @@
 //! so the sides are swapped.
 
 use super::order::is_sorted;
-use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, reject};
+use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, untranslatable};
 use crate::evaluate::ProgramMetadata;
-use crate::key_filter::KeyFilter;
+use crate::key_filter::JoinKeyFilter;
 use crate::predicate::Predicate;
 use crate::program_exec::{BatchOp, OutputColumn, schema_of_types};
 use crate::repr::Repr;
@@ -110,7 +110,7 @@ impl Translator<'_> {
             };
             let ((scan, slot), filter) = (
                 find_source_scan(self.plan, &self.eval_context.program_metadata, side, probing.slot)?,
-                Arc::new(KeyFilter::new()),
+                Arc::new(JoinKeyFilter::new()),
             );
             self.pending_key_filters.entry(scan).or_default().push(BatchOp::Probe(slot, Arc::clone(&filter)));
             Some(BatchOp::Collect(table.slot, filter))
@@ -134,10 +134,10 @@ impl Translator<'_> {
         join: &NestedLoop,
     ) -> TranslateResult<TranslatedNode> {
         if !join.params.is_empty() {
-            return reject("a nested loop whose inner side depends on the outer row");
+            return untranslatable("a nested loop whose inner side depends on the outer row");
         }
         if self.preserves_order && is_sorted(self.plan, join.outer) {
-            return reject("a nested loop that has to keep its rows sorted");
+            return untranslatable("a nested loop that has to keep its rows sorted");
         }
         let mut outer = self.translate_node(join.outer)?;
         if self.plan_node(join.inner).estimate.rows >= MIN_INNER_ROWS_FOR_SLICING {
@@ -167,7 +167,7 @@ impl Translator<'_> {
             side.columns.iter().flatten().any(|(known, _)| *known == slot)
         };
         if self.plan_node(id).live_slots.iter().any(|slot| has(inner, *slot) && !has(outer, *slot)) {
-            return reject("a column of the row that a semi join has found");
+            return untranslatable("a column of the row that a semi join has found");
         }
         Ok(outer.columns.clone())
     }
@@ -295,17 +295,17 @@ fn join_key_column(
     }
     // Integers of different widths, and floats, have their own equality functions, which mean ordinary equality.
     if key.equality.collator.is_some() {
-        return reject("a join under a nondeterministic collation");
+        return untranslatable("a join under a nondeterministic collation");
     }
     if key.equality.function.is_some() && !(is_float(this_side) && is_float(other_side)) {
-        return reject("a join by a custom operator");
+        return untranslatable("a join by a custom operator");
     }
     if this_side == other_side && this_side.is_natively_comparable() && !padded {
         return Ok(OutputColumn::Slot(slot, this_side));
     }
     // Floats of both widths have the same key bytes. For other types, both sides must have the same type.
     if key.outer_type != key.inner_type && !(is_float(this_side) && is_float(other_side)) {
-        return reject("a join of columns of different types");
+        return untranslatable("a join of columns of different types");
     }
     let type_oid = key.outer_type;
     Ok(OutputColumn::equality_key(slot, type_oid, true))

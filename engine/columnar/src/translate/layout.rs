@@ -1,6 +1,6 @@
 //! Infers the Arrow layout of each slot, and checks that all steps of a program can be translated.
 
-use super::{TranslateResult, Translator, Untranslatable, reject};
+use super::{TranslateResult, Translator, Untranslatable, untranslatable};
 use crate::repr::Repr;
 use crate::steps;
 use crate::user_types::base_type;
@@ -21,7 +21,9 @@ impl Translator<'_> {
     /// Records a slot's Arrow layout, which must be the same throughout the offloaded subtree.
     pub(super) fn set_layout(&mut self, slot: Slot, repr: Repr) -> TranslateResult<()> {
         match self.slot_layouts.insert(slot, repr) {
-            Some(known) if known != repr => reject("a value that has one type here and another there"),
+            Some(known) if known != repr => {
+                untranslatable("a value that has one type here and another there")
+            }
             _ => Ok(()),
         }
     }
@@ -60,7 +62,7 @@ impl Translator<'_> {
     /// are rejected: without access to the catalog, their comparison keys would wrongly include trailing spaces.
     pub(super) fn array_layout(&self, element: Oid) -> TranslateResult<Repr> {
         if element != types::BPCHAR && base_type(&self.plan.base_types, element) == types::BPCHAR {
-            return reject("arrays of a domain over character");
+            return untranslatable("arrays of a domain over character");
         }
         self.base_type_layout(element).map(|_| Repr::Encoded)
     }
@@ -108,7 +110,7 @@ impl Translator<'_> {
                 if !can_run_without_session(site.proc_oid)
                     || !redoubt_functions::collation::is_known_without_catalog(site.collation)
                 {
-                    return reject(format!("function {}", site.name));
+                    return untranslatable(format!("function {}", site.name));
                 }
                 boolean(&op.out)
             }
@@ -120,11 +122,13 @@ impl Translator<'_> {
                 Some((op.out, type_layout(op.result_type)?))
             }
             Step::ArrayCast(_) | Step::Store(_) => {
-                return reject("casts of arrays and assignments to their parts");
+                return untranslatable("casts of arrays and assignments to their parts");
             }
-            Step::MakeRow(_) | Step::Field { .. } | Step::RowIsNull { .. } => return reject("row values"),
-            Step::CheckDomain { .. } => return reject("casts to domains with constraints"),
-            Step::Unsupported(what) => return reject(what.to_string()),
+            Step::MakeRow(_) | Step::Field { .. } | Step::RowIsNull { .. } => {
+                return untranslatable("row values");
+            }
+            Step::CheckDomain { .. } => return untranslatable("casts to domains with constraints"),
+            Step::Unsupported(what) => return untranslatable(what.to_string()),
         };
         match written {
             Some((slot, repr)) => self.set_layout(slot, repr),
@@ -137,7 +141,7 @@ impl Translator<'_> {
         if !can_run_without_session(site.proc_oid)
             || !redoubt_functions::collation::is_known_without_catalog(site.collation)
         {
-            return reject(match &*site.name {
+            return untranslatable(match &*site.name {
                 "" => format!("a cast to {}", type_name(site.result_type)),
                 name => format!("function {name}"),
             });

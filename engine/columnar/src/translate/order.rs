@@ -9,7 +9,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// Whether a subtree must run in a single partition, in the row executor's order.
 pub(super) fn must_run_in_order(plan: &Plan, root: NodeId) -> bool {
-    needs_order(plan, root)
+    result_depends_on_row_order(plan, root)
         || !has_reordering_node(plan, root)
         || is_sorted(plan, root) && !preserves_order(plan, root)
 }
@@ -46,7 +46,7 @@ fn order_source(plan: &Plan, id: NodeId) -> &NodeKind {
 }
 
 /// Whether a subtree's result can depend on the order in which its rows are read.
-fn needs_order(plan: &Plan, root: NodeId) -> bool {
+fn result_depends_on_row_order(plan: &Plan, root: NodeId) -> bool {
     let node = &plan.nodes[root.index()];
     let here = match &node.kind {
         NodeKind::Aggregate(aggregation) => depends_on_order(plan, root, aggregation),
@@ -59,7 +59,9 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
         }),
         _ => false,
     };
-    here || redoubt_plan::children(&node.kind).into_iter().any(|child| needs_order(plan, child))
+    here || redoubt_plan::children(&node.kind)
+        .into_iter()
+        .any(|child| result_depends_on_row_order(plan, child))
 }
 
 /// Whether a subtree contains a node that reorders rows, so that table order is not expected of its output.

@@ -2,7 +2,7 @@
 //! not sent to read replicas, so queries that need them are not distributed.
 
 use super::layout::type_layout;
-use super::{TranslateResult, Translator, reject};
+use super::{TranslateResult, Translator, untranslatable};
 use crate::repr::Repr;
 use crate::steps;
 use redoubt_functions::{Oid, ScalarFn, types};
@@ -23,10 +23,10 @@ impl Translator<'_> {
     ) -> TranslateResult<Repr> {
         let site = &self.plan.call_sites[id.0 as usize];
         let Some(args) = args.into_iter().map(|arg| self.constant_slot(arg, program)).collect() else {
-            return reject(format!("function {} with computed arguments", site.name));
+            return untranslatable(format!("function {} with computed arguments", site.name));
         };
         if self.plan.call_sites.iter().any(|site| site.proc_oid == SET_CONFIG_OID) {
-            return reject(format!("function {} together with set_config", site.name));
+            return untranslatable(format!("function {} together with set_config", site.name));
         }
         self.reader_set = None;
         self.session_requests.calls.push((function, id, args));

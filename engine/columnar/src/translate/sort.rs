@@ -1,6 +1,6 @@
 //! Translation of Sort and Limit.
 
-use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, reject};
+use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, untranslatable};
 use crate::program_exec::OutputColumn;
 use crate::repr::Repr;
 use crate::spilling::SpillingExec;
@@ -23,7 +23,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
 /// The largest limit for which a top-N heap is used. The heap cannot spill.
-const MAX_TOP_N_ROWS: usize = 1 << 16;
+const MAX_TOP_N_HEAP_ROWS: usize = 1 << 16;
 
 /// A sort key: a slot and how its values are ordered.
 pub(super) struct SortColumn {
@@ -36,7 +36,7 @@ pub(super) struct SortColumn {
 impl SortColumn {
     pub(super) fn from_sort_key(key: &SortKey) -> TranslateResult<SortColumn> {
         if key.less_function.is_some() {
-            return reject("ORDER BY ... USING an operator of its own");
+            return untranslatable("ORDER BY ... USING an operator of its own");
         }
         let SortKey { slot, type_oid, collator, descending, nulls_first, .. } = *key;
         Ok(SortColumn { slot, order: ValueOrder { type_oid, collator }, descending, nulls_first })
@@ -48,7 +48,7 @@ impl<'a> Translator<'a> {
     pub(super) fn sort_input_and_keys(&self, sort: NodeId) -> TranslateResult<(NodeId, &'a [SortKey])> {
         match &self.plan_node(sort).kind {
             NodeKind::Sort { child, keys, bound: None } => Ok((*child, keys)),
-            _ => reject("grouping of rows that come sorted"),
+            _ => untranslatable("grouping of rows that come sorted"),
         }
     }
 
@@ -62,7 +62,7 @@ impl<'a> Translator<'a> {
         let ((child, keys), node) = (self.sort_input_and_keys(sort)?, self.plan_node(sort));
         let built =
             if needs_order { self.translate_sort(child, keys, None)? } else { self.translate_node(child)? };
-        let work = self.node_ops(node, Vec::new())?;
+        let work = self.filter_and_projection_ops(node, Vec::new())?;
         let wanted: SlotSet =
             node.live_slots.iter().copied().chain(keys.iter().map(|key| key.slot)).collect();
         let columns: Vec<_> = wanted.iter().map(|slot| Some((slot, self.layout_or_encoded(slot)))).collect();
@@ -135,7 +135,7 @@ impl<'a> Translator<'a> {
             return Ok(coalesce_partitions(TranslatedNode { exec, columns }));
         };
         let is_divided = exec.output_partitioning().partition_count() > 1;
-        let heap_rows = fetch.filter(|rows| *rows <= MAX_TOP_N_ROWS);
+        let heap_rows = fetch.filter(|rows| *rows <= MAX_TOP_N_HEAP_ROWS);
         let sort = Arc::new(
             SortExec::new(order.clone(), exec).with_preserve_partitioning(true).with_fetch(heap_rows),
         );
@@ -163,7 +163,7 @@ impl<'a> Translator<'a> {
 
     pub(super) fn translate_limit(&mut self, limit: &Limit) -> TranslateResult<TranslatedNode> {
         if limit.with_ties_keys.is_some() {
-            return reject("FETCH FIRST ... WITH TIES");
+            return untranslatable("FETCH FIRST ... WITH TIES");
         }
         // Batches are computed in full, so rows beyond the limit, which the row executor never computes, might raise
         // errors. A bounded sort is safe, since it returns no rows beyond the limit.
@@ -171,7 +171,7 @@ impl<'a> Translator<'a> {
         if !matches!(child, NodeKind::Sort { bound: Some(_), .. })
             && !cannot_fail_after_first_row(self.plan, limit.child)
         {
-            return reject("LIMIT without ORDER BY over computed rows");
+            return untranslatable("LIMIT without ORDER BY over computed rows");
         }
         let built = coalesce_partitions(self.translate_node(limit.child)?);
         let offset = self.limit_value(
@@ -198,7 +198,7 @@ impl<'a> Translator<'a> {
                 Ok(count) => Ok(Some(count)),
                 Err(_) => {
                     self.open_error = Some(PgError::new(code, format!("{name} must not be negative")));
-                    reject("a negative row count")
+                    untranslatable("a negative row count")
                 }
             },
         }
@@ -207,12 +207,12 @@ impl<'a> Translator<'a> {
     /// Returns the value of a LIMIT or OFFSET, which must be known when the subtree starts.
     fn constant_row_count(&self, value: &CompiledValue) -> TranslateResult<Option<i64>> {
         if !value.program.steps.is_empty() {
-            return reject("a computed LIMIT or OFFSET");
+            return untranslatable("a computed LIMIT or OFFSET");
         }
         match &self.eval_context.frame[value.slot.index()] {
             Datum::Int8(count) => Ok(Some(*count)),
             Datum::Null => Ok(None),
-            other => reject(format!("a LIMIT of kind {}", other.variant_name())),
+            other => untranslatable(format!("a LIMIT of kind {}", other.variant_name())),
         }
     }
 }

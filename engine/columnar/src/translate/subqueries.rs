@@ -1,6 +1,6 @@
 //! Determines which subqueries in expressions can run before the subtree that contains them (`crate::subquery`).
 
-use super::{TranslateResult, Translator, reject};
+use super::{TranslateResult, Translator, untranslatable};
 use crate::repr::Repr;
 use crate::subquery::MAX_KEY_COLUMNS;
 use redoubt_plan::node::KeyEquality;
@@ -17,7 +17,7 @@ impl Translator<'_> {
     pub(super) fn check_subquery(&mut self, id: SubPlanId) -> TranslateResult<Option<Repr>> {
         let subplan = &self.plan.subplans[id.index()];
         if !is_uncorrelated(self.plan, subplan.root) {
-            return reject("correlated subqueries in expressions");
+            return untranslatable("correlated subqueries in expressions");
         }
         let eval_context = self.eval_context.clone();
         let mut inner = Translator::new(&eval_context, None, None, 1);
@@ -27,7 +27,7 @@ impl Translator<'_> {
             matches!(self.plan_node(NodeId(*id)).kind, NodeKind::Result { one_time_filter: None, .. })
         };
         if !inner.row_executor_inputs.keys().all(is_bare) {
-            return reject("subqueries in expressions that read rows not from tables");
+            return untranslatable("subqueries in expressions that read rows not from tables");
         }
         self.subqueries.push(id);
         match &subplan.kind {
@@ -35,7 +35,7 @@ impl Translator<'_> {
             SubPlanKind::Scalar => Ok(inner.slot_layout(subplan.columns[0])),
             SubPlanKind::Array { element_type, .. } => self.array_layout(*element_type).map(Some),
             SubPlanKind::HashedAny { keys, .. } if keys.len() > MAX_KEY_COLUMNS => {
-                reject(format!("IN over a subquery of more than {MAX_KEY_COLUMNS} columns"))
+                untranslatable(format!("IN over a subquery of more than {MAX_KEY_COLUMNS} columns"))
             }
             SubPlanKind::HashedAny { left_program, keys, .. } => {
                 self.check_program(left_program)?;
@@ -44,7 +44,7 @@ impl Translator<'_> {
                 }) {
                     Ok(Some(Repr::Bool))
                 } else {
-                    reject("IN over a subquery of this type")
+                    untranslatable("IN over a subquery of this type")
                 }
             }
             SubPlanKind::Quantified { left_program: left, test, .. }

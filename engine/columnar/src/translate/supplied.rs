@@ -2,7 +2,7 @@
 //! (`crate::row_executor_inputs`). The row executor may have to run these nodes again, so they must have no side
 //! effects.
 
-use super::{TranslateResult, TranslatedNode, Translator, reject};
+use super::{TranslateResult, TranslatedNode, Translator, untranslatable};
 use crate::program_exec::OutputColumn;
 use crate::supplied::RowExecutorInput;
 use datafusion_physical_plan::streaming::{PartitionStream, StreamingTableExec};
@@ -57,25 +57,25 @@ impl Translator<'_> {
             |program: &Program| Translator::new(&self.eval_context, None, None, 1).check_program(program);
         match kind {
             NodeKind::FunctionScan(scan) if scan.functions.iter().any(|function| function.is_volatile) => {
-                reject("volatile functions in FROM")
+                untranslatable("volatile functions in FROM")
             }
             NodeKind::FunctionScan(scan) => {
                 let slots = scan.functions.iter().flat_map(|function| &function.columns);
                 let slots = slots.chain([&scan.ordinality_slot]).enumerate();
-                Ok((scan.range, slots.filter_map(|(at, slot)| Some((at, (*slot)?))).collect()))
+                Ok((scan.rt_index, slots.filter_map(|(at, slot)| Some((at, (*slot)?))).collect()))
             }
-            NodeKind::TuplestoreScan(scan) => Ok((scan.range, scan.columns.to_vec())),
+            NodeKind::TuplestoreScan(scan) => Ok((scan.rt_index, scan.columns.to_vec())),
             NodeKind::ValuesScan(scan) => {
                 scan.rows.iter().try_for_each(|row| match row {
                     ValuesRow::Constant(_) => Ok(()),
                     ValuesRow::Computed(program) => verify(program),
                 })?;
-                Ok((scan.range, scan.columns.to_vec()))
+                Ok((scan.rt_index, scan.columns.to_vec()))
             }
             // A CTE's tuple store is filled only once, however many scans read it.
-            NodeKind::CteScan(scan) => match &self.plan.ctes[scan.cte] {
+            NodeKind::CteScan(scan) => match &self.plan.ctes[scan.cte_index] {
                 Some(cte) if cte.command == CommandType::Select => Ok((scan.range, scan.columns.to_vec())),
-                _ => reject("statements that change rows"),
+                _ => untranslatable("statements that change rows"),
             },
             NodeKind::Result { one_time_filter, .. } => {
                 one_time_filter.iter().try_for_each(|once| verify(&once.program))?;

@@ -3,7 +3,7 @@
 use super::group::{aggregate_kind, has_bytewise_equality};
 use super::order::preserves_order;
 use super::sort::SortColumn;
-use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, reject};
+use super::{TranslateResult, TranslatedNode, Translator, coalesce_partitions, untranslatable};
 use crate::aggregate::PgAggregate;
 use crate::program_exec::{BatchOp, OutputColumn};
 use crate::repr::Repr;
@@ -46,11 +46,11 @@ impl Translator<'_> {
         let (built, order) = match &child.kind {
             NodeKind::Sort { child: unsorted, keys, bound: None } if child.filter.is_none() => {
                 let built = self.translate_node(*unsorted)?;
-                input.ops = self.node_ops(child, Vec::new())?;
+                input.ops = self.filter_and_projection_ops(child, Vec::new())?;
                 (built, keys.iter().map(SortColumn::from_sort_key).collect::<TranslateResult<Vec<_>>>()?)
             }
             _ if preserves_order(self.plan, node.child) => (self.translate_node(node.child)?, Vec::new()),
-            _ => return reject("a window over rows that come sorted"),
+            _ => return untranslatable("a window over rows that come sorted"),
         };
         let mut columns: Vec<_> = self.live_columns(child).into_iter().map(Some).collect();
         for &(slot, repr) in columns.iter().flatten() {
@@ -98,7 +98,7 @@ impl Translator<'_> {
     /// Returns a column whose bytes are identical for equal keys.
     fn equality_column(&self, key: &GroupKey) -> TranslateResult<OutputColumn> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
-            return reject("a window with a custom operator");
+            return untranslatable("a window with a custom operator");
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
         Ok(if has_bytewise_equality(self.plan, key) {
@@ -138,7 +138,7 @@ impl Translator<'_> {
         };
         // Adding the offset might fail for a row that the row executor never reaches.
         if node.run_condition.is_some() {
-            return reject("RANGE with an offset in a window that ends early");
+            return untranslatable("RANGE with an offset in a window that ends early");
         }
         let key = &node.order_keys[0];
         let (repr, descending) = (self.base_type_layout(key.type_oid)?, key.descending);
@@ -157,7 +157,9 @@ impl Translator<'_> {
 
     fn frame_offset(&mut self, value: &CompiledValue, which: &str) -> TranslateResult<Datum> {
         let (code, what) = match &self.eval_context.frame[value.slot.index()] {
-            _ if !value.program.steps.is_empty() => return reject("a frame whose offset is not a constant"),
+            _ if !value.program.steps.is_empty() => {
+                return untranslatable("a frame whose offset is not a constant");
+            }
             // A parameter has no value until the plan runs.
             Datum::Null if self.open_source.is_none() => return Ok(Datum::Int8(0)),
             Datum::Null => (code::NULL_VALUE_NOT_ALLOWED, "null"),
@@ -165,7 +167,7 @@ impl Translator<'_> {
             offset => return Ok(offset.clone()),
         };
         self.open_error = Some(PgError::new(code, format!("frame {which} offset must not be {what}")));
-        reject(format!("a {what} offset"))
+        untranslatable(format!("a {what} offset"))
     }
 
     fn translate_window_function(
@@ -183,15 +185,15 @@ impl Translator<'_> {
             if copies(program) || is_run_for_all && node.run_condition.is_none() {
                 Ok(())
             } else {
-                reject("a window function whose arguments are computed for some rows only")
+                untranslatable("a window function whose arguments are computed for some rows only")
             }
         };
         let aggregate = match &call.function {
             WindowFunction::Aggregate(aggregate) => aggregate,
-            WindowFunction::Extension { .. } => return reject("a window function of an extension"),
+            WindowFunction::Extension { .. } => return untranslatable("a window function of an extension"),
             WindowFunction::Builtin { kind, program, first_arg, arg_count, .. } => {
                 require(program, matches!(kind, BuiltinWindow::Lag | BuiltinWindow::Lead))?;
-                self.evaluates_eagerly |= !copies(program);
+                self.may_compute_unneeded_values |= !copies(program);
                 self.check_program(program)?;
                 input.ops.push(BatchOp::Compute(program.clone()));
                 for at in 0..usize::from(*arg_count) {
@@ -211,7 +213,7 @@ impl Translator<'_> {
             && !frame.is_whole_partition()
             && (has_growing_state(aggregate) || result == Repr::Text)
         {
-            return reject("this aggregate over a part of a partition");
+            return untranslatable("this aggregate over a part of a partition");
         }
         let is_filtered = aggregate.filter.is_some();
         let calls_before = input.ops.iter().filter(|work| matches!(work, BatchOp::Arguments { .. })).count();
@@ -229,7 +231,7 @@ impl Translator<'_> {
 
     fn push_argument(&self, slot: Slot, repr: Repr, input: &mut WindowInput) -> TranslateResult<()> {
         if self.slot_layout(slot).is_some_and(|own| own != repr) {
-            return reject("a value that has one type here and another there");
+            return untranslatable("a value that has one type here and another there");
         }
         input.push(OutputColumn::Slot(slot, repr));
         Ok(())

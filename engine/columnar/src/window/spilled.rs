@@ -1,7 +1,7 @@
 //! Window functions over rows that do not fit in memory. The rows are sorted externally and then processed a few
 //! partitions at a time. Each single partition must fit in memory.
 
-use super::{WindowExecution, needed_bytes};
+use super::{WindowExecution, bytes_to_reserve};
 use crate::memory::pool_limit_bytes;
 use crate::spilling::{BatchStream, BucketWriter, sort_stream};
 use crate::views::compact_if_wasteful;
@@ -20,7 +20,11 @@ impl WindowExecution {
         // Reserve memory before the sort takes all of it.
         let room_bytes = pool_limit_bytes(&**self.context.memory_pool()) / 4;
         self.memory.resize(room_bytes);
-        let file = BucketWriter::single(self.context.runtime_env(), self.schema.clone(), self.time.clone());
+        let file = BucketWriter::with_single_bucket(
+            self.context.runtime_env(),
+            self.schema.clone(),
+            self.time.clone(),
+        );
         let (mut input, mut begun, mut bytes) = (self.sort_input(input), Vec::new(), 0);
         while let Some(batch) = input.try_next().await? {
             let (schema, columns, count) = batch.into_parts();
@@ -29,7 +33,7 @@ impl WindowExecution {
             }
             let batch = RecordBatch::try_new(schema, columns.into_iter().map(compact_if_wasteful).collect())?;
             let Some(start) = self.last_partition_start(begun.last(), &batch)? else {
-                bytes += needed_bytes(&batch);
+                bytes += bytes_to_reserve(&batch);
                 self.memory.try_resize(bytes.max(room_bytes))?;
                 begun.push(batch);
                 continue;

@@ -41,19 +41,20 @@ pub(super) fn check_foreign_key(
     };
     let (referenced, own) = (scope.relation(key.confrelid)?, columns_by_attnum(table, key.conkey.as_deref()));
     let (from, is_orphan) =
-        (repair::table_from_item(scope, table)?, orphan_condition(scope, key, table, &referenced)?);
+        (repair::from_item_sql(scope, table)?, orphan_condition(scope, key, table, &referenced)?);
     let query = format!(
         "SELECT {}, {} FROM {from} fk WHERE {is_orphan}",
         format_column_list(&own, ""),
         repair::ROW_IDENTITY_SQL
     );
-    let OrphanRows { count, examples, row_identities } = find_orphans(scope, table, &query, &own)?;
+    let OrphanRows { count, example_keys, row_identities } = find_orphans(scope, table, &query, &own)?;
     if count == 0 {
         return Ok(());
     }
     let name = scope.catalog().quote_in_schema(Some(referenced.namespace), &referenced.name)?;
     let label = format!("({}) =", format_column_list(&own, ""));
-    let problem = format_with_examples(&format!("rows whose key is not in {name}"), count, &label, &examples);
+    let problem =
+        format_with_examples(&format!("rows whose key is not in {name}"), count, &label, &example_keys);
     // The repair applies the key's ON DELETE action. If it has none, the orphans are deleted.
     let set = columns_by_attnum(table, key.confdelsetcols.as_deref().or(key.conkey.as_deref()));
     let action = match key.confdeltype {
@@ -73,7 +74,7 @@ pub(super) fn check_foreign_key(
 struct OrphanRows {
     count: u64,
     /// The keys of the first few rows that have no referenced row, as text.
-    examples: Vec<String>,
+    example_keys: Vec<String>,
     /// The values of `repair::ROW_IDENTITY_SQL` for the first few rows that have no referenced row.
     row_identities: Vec<String>,
 }
@@ -107,12 +108,12 @@ fn find_orphans(
             if found.row_identities.len() < MAX_REPAIRED_ROWS {
                 found.row_identities.push(io::output_string(&row[columns.len()], types::TEXT, &env)?);
             }
-            if found.examples.len() < MAX_EXAMPLES {
+            if found.example_keys.len() < MAX_EXAMPLES {
                 let texts = row.iter().zip(columns).map(|(value, column)| match value {
                     Datum::Null => Ok("null".to_owned()),
                     value => io::output_string(value, column.type_oid, &env),
                 });
-                found.examples.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
+                found.example_keys.push(format!("({})", texts.collect::<PgResult<Vec<_>>>()?.join(", ")));
             }
             Ok(())
         })?;
@@ -131,7 +132,7 @@ fn orphan_condition(
         columns_by_attnum(table, key.conkey.as_deref()),
         columns_by_attnum(referenced, key.confkey.as_deref()),
     );
-    let (mut from, mut tests) = (repair::table_from_item(scope, referenced)?, Vec::new());
+    let (mut from, mut tests) = (repair::from_item_sql(scope, referenced)?, Vec::new());
     for (at, ((fk, pk), operator)) in own.iter().zip(&other).zip(key.conpfeqop.iter().flatten()).enumerate() {
         let name = quote_identifier(&pk.name);
         let (left, right) = (format!("pk.{name}"), format!("fk.{}", quote_identifier(&fk.name)));

@@ -55,7 +55,7 @@ pub(super) fn check_index(rows: &VisibleRows<'_>, oid: Oid, findings: &mut Vec<F
         let is_sound = faults
             .as_ref()
             .is_some_and(|faults| faults.repeated_entries.count + faults.dangling_entries.count == 0);
-        let has_varying_cast = index.has_varying_cast(ctx.env)?;
+        let has_varying_cast = index.has_mutable_cast(ctx.env)?;
         if has_varying_cast {
             findings.push(Finding::Unused(
                 "queries do not use it, since it casts a value whose text form can change",

@@ -57,7 +57,7 @@ fn wrap_with_expression_settings(rows: &VisibleRows<'_>, statement: &str) -> PgR
 }
 
 /// Returns a FROM item that selects the table's own rows, without those of inheritance children.
-pub(super) fn table_from_item(scope: &StatementScope<'_>, table: &Relation) -> PgResult<String> {
+pub(super) fn from_item_sql(scope: &StatementScope<'_>, table: &Relation) -> PgResult<String> {
     let name = scope.catalog().quote_in_schema(Some(table.namespace), &table.name)?;
     Ok(if table.kind == 'r' { format!("ONLY {name}") } else { name })
 }
@@ -144,7 +144,7 @@ pub(super) fn delete_violations_sql(
 /// rows is never suggested as a repair.
 fn delete_sql(rows: &VisibleRows<'_>, condition: &str) -> PgResult<Option<String>> {
     let (first, table) =
-        (disable_cascades_sql(rows.scope, rows.table)?, table_from_item(rows.scope, rows.table)?);
+        (disable_cascades_sql(rows.scope, rows.table)?, from_item_sql(rows.scope, rows.table)?);
     let statement = format!("{first}DELETE FROM {table} WHERE {condition}");
     Ok((!rows.table.is_built_in()).then_some(statement))
 }
@@ -163,9 +163,9 @@ pub(super) fn move_rows_sql(rows: &VisibleRows<'_>, bounds: &Expr, found: &Fault
         &format!(
             "{DISABLE_CASCADES_SQL}\nWITH moved AS (DELETE FROM {} WHERE {} RETURNING {columns})\n\
          INSERT INTO {} ({columns}) OVERRIDING SYSTEM VALUE SELECT * FROM moved",
-            table_from_item(scope, rows.table)?,
+            from_item_sql(scope, rows.table)?,
             violation_condition(rows, bounds, found)?,
-            table_from_item(scope, &root)?
+            from_item_sql(scope, &root)?
         ),
     )
 }
@@ -184,7 +184,7 @@ pub(super) fn delete_conflicts_sql(
     index: &IndexInfo,
     found: &FaultyRows,
 ) -> PgResult<Option<String>> {
-    let (catalog, table) = (rows.scope.catalog(), table_from_item(rows.scope, rows.table)?);
+    let (catalog, table) = (rows.scope.catalog(), from_item_sql(rows.scope, rows.table)?);
     if rows.table.kind == 'm' || rows.table.is_built_in() {
         return Ok((rows.table.kind == 'm').then(|| format!("REFRESH MATERIALIZED VIEW {table};")));
     }

@@ -8,7 +8,7 @@ use redoubt_analyze::query::{Expr, Var};
 use redoubt_analyze::visit;
 use redoubt_catalog::names::quote_identifier;
 use redoubt_error::PgResult;
-use redoubt_exec::{Relations, RowEvaluator};
+use redoubt_exec::{RowEvaluator, SessionInterface};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::CatalogReader;
 use redoubt_statement::stored_text::{
@@ -27,7 +27,7 @@ pub(super) fn check_pages(rows: &VisibleRows<'_>, findings: &mut Vec<Finding>) -
     let (blocks, together) = (rows.heap.nblocks(), rows.heap.max_read_ahead_blocks());
     let (mut count, mut examples) = (0, Vec::new());
     for first in (0..blocks).step_by(together) {
-        (rows.progress)(f64::from(first) / f64::from(blocks));
+        (rows.report_progress)(f64::from(first) / f64::from(blocks));
         for damage in rows.heap.verify(first..blocks.min(first.saturating_add(together as u32)), &check)? {
             count += 1;
             if examples.len() < MAX_EXAMPLES {

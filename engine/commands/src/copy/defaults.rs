@@ -6,7 +6,7 @@ use redoubt_analyze::properties;
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_error::PgResult;
-use redoubt_exec::{ExecContext, Relations, RowEvaluator};
+use redoubt_exec::{ExecContext, RowEvaluator, SessionInterface};
 use redoubt_functions::{Datum, TupleDesc};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::with_analyze_context;
@@ -14,7 +14,7 @@ use redoubt_statement::stored_text::with_analyze_context;
 /// The default expressions of the columns being copied.
 pub(super) struct ColumnDefaults<'a> {
     context: &'a ExecContext<'a>,
-    columns: Vec<Option<RowEvaluator>>,
+    evaluators: Vec<Option<RowEvaluator>>,
     /// Whether any default may read rows inserted earlier by the same COPY.
     pub may_read_copied_rows: bool,
 }
@@ -27,7 +27,7 @@ impl<'a> ColumnDefaults<'a> {
         table: &Relation,
         positions: &[usize],
     ) -> PgResult<Self> {
-        let mut defaults = ColumnDefaults { context, columns: Vec::new(), may_read_copied_rows: false };
+        let mut defaults = ColumnDefaults { context, evaluators: Vec::new(), may_read_copied_rows: false };
         // For a domain without a default, analysis returns a NULL for the domain to check. That counts as no default.
         let is_none = |expr: &Expr| matches!(expr, Expr::Relabel { arg, .. } if matches!(**arg, Expr::Const { value: Datum::Null, .. }));
         for &at in positions {
@@ -36,7 +36,7 @@ impl<'a> ColumnDefaults<'a> {
             let expr = expr.filter(|expr| table.desc.attrs[at].has_default || !is_none(expr));
             defaults.may_read_copied_rows |= expr.as_ref().is_some_and(properties::may_see_statement_changes);
             defaults
-                .columns
+                .evaluators
                 .push(expr.map(|expr| scope.compile(&expr, &TupleDesc::new(Vec::new()))).transpose()?);
         }
         Ok(defaults)
@@ -44,7 +44,7 @@ impl<'a> ColumnDefaults<'a> {
 
     /// Evaluates the default of the field at index `at`.
     pub(super) fn evaluate(&mut self, at: usize, column: &str) -> PgResult<Datum> {
-        let Some(evaluator) = &mut self.columns[at] else {
+        let Some(evaluator) = &mut self.evaluators[at] else {
             return Err(bad_format_error("unexpected default marker in COPY data")
                 .detail(format!("Column \"{column}\" has no default value.")));
         };

@@ -57,7 +57,7 @@ pub fn read_foreign_table(
 ) -> PgResult<()> {
     let (catalog, table) = (scope.catalog(), scope.relation(table)?);
     let foreign = catalog.foreign_table(table.oid)?;
-    let wrapper = catalog.usable_wrapper(foreign.ftserver)?;
+    let wrapper = catalog.foreign_data_wrapper_with_handler(foreign.ftserver)?;
     if &*catalog.row_by_oid::<PgProc>(wrapper.fdwhandler)?.prosrc != HANDLER_SYMBOL {
         return Err(PgError::unsupported(format!(
             "reading through foreign-data wrapper \"{}\"",

@@ -15,7 +15,7 @@ use super::read_ahead::CopyReadAhead;
 use super::tuple_builder::CopyTupleBuilder;
 use redoubt_buffer::RelKey;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{BulkInsert, ExecContext, Relations, RowSource};
+use redoubt_exec::{BulkInsert, ExecContext, RowSource, SessionInterface};
 use redoubt_functions::{Attribute, Datum, Env, Oid, io};
 use redoubt_sql::tree::{self as ast, Copy};
 use redoubt_statement::client::{Client, Format};
@@ -98,12 +98,12 @@ pub(super) fn copy_from(
     let defaults = options
         .default_marker
         .as_ref()
-        .map(|_| ColumnDefaults::new(&scope, &context, &target.relation, &target.columns));
+        .map(|_| ColumnDefaults::new(&scope, &context, &target.relation, &target.column_positions));
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
     rows.defaults = defaults.transpose()?;
     let mut audit = tx.audit_plan(&plan, None, BoundParams::default())?;
     let freezes = rows.options.freeze && may_freeze(&scope, &target)?;
-    let feed = BulkInsert::new(plan.clone(), target.columns.clone())?.with_freeze(freezes);
+    let feed = BulkInsert::new(plan.clone(), target.column_positions.clone())?.with_freeze(freezes);
     if feed.accepts_heap_tuples() {
         rows.tuple_builder =
             CopyTupleBuilder::new(&target.relation.desc, &rows.input_columns, &rows.options, &env);
@@ -159,7 +159,7 @@ impl CopyTarget {
     fn input_columns(&self, options: &CopyOptions) -> PgResult<Vec<CopyInputColumn>> {
         let not_null = self.option_flags(&options.force_not_null, "FORCE_NOT_NULL")?;
         let null = self.option_flags(&options.force_null, "FORCE_NULL")?;
-        let columns = self.columns.iter().zip(not_null).zip(null);
+        let columns = self.column_positions.iter().zip(not_null).zip(null);
         Ok(columns
             .map(|((at, force_not_null), force_null)| CopyInputColumn {
                 attribute: self.attribute(*at).clone(),
@@ -172,14 +172,14 @@ impl CopyTarget {
     /// Returns, for each copied column, whether a column-list option such as FORCE_NULL names it.
     pub(super) fn option_flags(&self, named: &ColumnSelection, option: &str) -> PgResult<Vec<bool>> {
         let names = match named {
-            ColumnSelection::None => return Ok(vec![false; self.columns.len()]),
-            ColumnSelection::All => return Ok(vec![true; self.columns.len()]),
+            ColumnSelection::None => return Ok(vec![false; self.column_positions.len()]),
+            ColumnSelection::All => return Ok(vec![true; self.column_positions.len()]),
             ColumnSelection::Named(names) => names,
         };
-        let mut flags = vec![false; self.columns.len()];
+        let mut flags = vec![false; self.column_positions.len()];
         for name in names {
             let at = self.column_position(name)?;
-            match self.columns.iter().position(|column| *column == at) {
+            match self.column_positions.iter().position(|column| *column == at) {
                 Some(position) => flags[position] = true,
                 None => {
                     let message = format!("{option} column \"{name}\" not referenced by COPY");
@@ -262,7 +262,7 @@ impl<'a> CopyRows<'a> {
     /// Returns the number and text of the current line.
     fn current_line(&self) -> (u64, Cow<'_, str>) {
         match (self.read_ahead.as_ref().and_then(CopyReadAhead::line), &self.reader) {
-            (Some(line), _) => (line.number, line.text.into()),
+            (Some(line), _) => (line.line_number, line.text.into()),
             (None, FormatReader::Lines { lines, .. }) => {
                 (lines.line_number, String::from_utf8_lossy(lines.line()))
             }
@@ -346,8 +346,8 @@ impl<'a> CopyRows<'a> {
                 }
                 *error_location = CopyErrorLocation::CurrentLine;
                 let (number, line) = match read_ahead.as_ref().and_then(CopyReadAhead::line) {
-                    Some(line) if line.tuple.is_some() => return Ok(Some(line.number)),
-                    Some(line) => (line.number, line.text),
+                    Some(line) if line.tuple.is_some() => return Ok(Some(line.line_number)),
+                    Some(line) => (line.line_number, line.text),
                     None => (lines.line_number, lines.text()?),
                 };
                 fields.split(line, options)?;

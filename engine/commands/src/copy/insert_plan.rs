@@ -41,7 +41,7 @@ pub(super) fn plan_copy_from(
             Some(expr)
         }
     };
-    let types: Vec<Oid> = target.columns.iter().map(|at| target.attribute(*at).type_oid).collect();
+    let types: Vec<Oid> = target.column_positions.iter().map(|at| target.attribute(*at).type_oid).collect();
     let insert = build_parameterized_insert(target);
     let mut query = analyze_copy_insert(&insert, analysis(Params::with_fixed_types(types)))?;
     query.target_list.iter_mut().for_each(|entry| skip_length_coercion(&mut entry.expr));
@@ -53,7 +53,7 @@ pub(super) fn plan_copy_from(
     let settings = scope.tx.planner_settings();
     let plan = scope
         .tx
-        .with_planner(scope, &settings, |context| redoubt_plan::plan_copy(query, condition, context))?;
+        .with_planner(scope, &settings, |context| redoubt_plan::plan_copy_from(query, condition, context))?;
     scope.tx.check_relation_privileges(scope, &plan)?;
     scope.tx.check_read_only(&plan)?;
     Ok(Arc::new(plan))
@@ -74,7 +74,7 @@ fn skip_length_coercion(value: &mut Expr) {
 /// Builds `INSERT INTO table (columns) OVERRIDING SYSTEM VALUE VALUES ($1, ...)`.
 fn build_parameterized_insert(target: &CopyTarget) -> ast::Insert {
     let columns: Vec<ast::AssignTarget> = target
-        .columns
+        .column_positions
         .iter()
         .map(|at| ast::AssignTarget {
             column: synthetic_ident(&target.attribute(*at).name),

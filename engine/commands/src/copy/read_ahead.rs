@@ -22,7 +22,7 @@ const MAX_CHUNK_TUPLE_BYTES: usize = 16 * CHUNK_BYTES;
 /// The number of chunks queued per worker.
 const QUEUED_CHUNKS_PER_WORKER: usize = 3;
 /// A worker thread's stack size. It is as large as a session's stack, because `json` is parsed recursively.
-const STACK_BYTES: usize = 16 << 20;
+const WORKER_STACK_BYTES: usize = 16 << 20;
 
 /// The number of worker threads that may still be started, across all sessions. The total is limited to one per core.
 static AVAILABLE_WORKERS: LazyLock<AtomicUsize> =
@@ -43,7 +43,7 @@ pub(super) struct CopyReadAhead {
 
 /// A line that was read ahead.
 pub(super) struct Line<'a> {
-    pub number: u64,
+    pub line_number: u64,
     pub text: &'a str,
     pub tuple: Option<&'a [u8]>,
 }
@@ -68,7 +68,7 @@ impl CopyReadAhead {
     pub(super) fn line(&self) -> Option<Line<'_>> {
         let entry = &self.chunk.lines[self.lines_returned.checked_sub(1)?];
         let tuple = entry.tuple.clone().map(|range| &self.chunk.tuples[range]);
-        Some(Line { number: entry.number, text: &self.chunk.text[entry.text.clone()], tuple })
+        Some(Line { line_number: entry.line_number, text: &self.chunk.text[entry.text.clone()], tuple })
     }
 
     /// Moves to the next line, like [`LineReader::advance`].
@@ -118,7 +118,7 @@ impl CopyReadAhead {
                     let start = chunk.text.len();
                     chunk.text.push_str(lines.text()?);
                     chunk.lines.push(ChunkLine {
-                        number: lines.line_number,
+                        line_number: lines.line_number,
                         text: start..chunk.text.len(),
                         tuple: None,
                     });
@@ -147,7 +147,7 @@ struct Chunk {
 }
 
 struct ChunkLine {
-    number: u64,
+    line_number: u64,
     text: Range<usize>,
     tuple: Option<Range<usize>>,
 }
@@ -175,7 +175,7 @@ struct Worker {
 
 impl Worker {
     fn start(former: Arc<CopyTupleBuilder>) -> Option<Worker> {
-        if !redoubt_functions::memory::can_map_stack(STACK_BYTES) {
+        if !redoubt_functions::memory::can_map_stack(WORKER_STACK_BYTES) {
             return None;
         }
         AVAILABLE_WORKERS
@@ -183,7 +183,7 @@ impl Worker {
             .ok()?;
         let ((chunk_sender, given), (done, result_receiver)) = (channel::<Chunk>(), channel());
         let worker = Worker { chunk_sender, result_receiver };
-        let thread = std::thread::Builder::new().name("redoubt-copy".into()).stack_size(STACK_BYTES);
+        let thread = std::thread::Builder::new().name("redoubt-copy".into()).stack_size(WORKER_STACK_BYTES);
         let delegation = redoubt_functions::interrupts::WorkerContext::without_interrupts();
         let form = move |chunk: Chunk| delegation.run(|| chunk.build_tuples(&former));
         thread.spawn(move || given.iter().all(|chunk| done.send(form(chunk)).is_ok())).ok()?;

@@ -52,7 +52,7 @@ pub(super) fn copy_to(
         _ => options.encoding.unwrap_or(tx.client_encoding()),
     };
     let ascii_aliases = encoding.ascii_aliases();
-    let encoder = Encoder { options, columns: &planned.columns, force_quote, encoding, ascii_aliases };
+    let encoder = RowEncoder { options, columns: &planned.columns, force_quote, encoding, ascii_aliases };
     match file {
         Some(file) => {
             let mut sink = Sink::File(BufWriter::new(file), tx);
@@ -74,7 +74,7 @@ pub(super) fn copy_to(
 fn copy_rows(
     tx: Transaction<'_>,
     planned: &PlannedStatement,
-    encoder: &Encoder<'_>,
+    encoder: &RowEncoder<'_>,
     sink: &mut Sink<'_, '_>,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
@@ -83,7 +83,7 @@ fn copy_rows(
     let (mut out, mut scratch) = (Vec::new(), Vec::new());
     let encoding = encoder.encoding;
     encoder.write_header(&mut out);
-    encoding.encode_tail(&mut out, 0)?;
+    encoding.encode_tail_in_place(&mut out, 0)?;
     // A binary header is sent together with the first row.
     if encoder.options.format != CopyFormat::Binary && !out.is_empty() {
         sink.put(&out)?;
@@ -94,7 +94,7 @@ fn copy_rows(
     statement.begin_auto_explain(tx);
     statement.fetch(&scope, ALL_ROWS, &mut |row| {
         encoder.write_row(row, &env, &mut scratch, &mut out)?;
-        encoding.encode_tail(&mut out, 0)?;
+        encoding.encode_tail_in_place(&mut out, 0)?;
         sink.put(&out)?;
         rows += 1;
         tx.session_info.backend.progress.set(ProgressParam::COPY_TUPLES_PROCESSED, rows);
@@ -146,7 +146,7 @@ fn could_not_write_error(error: &std::io::Error) -> PgError {
 /// Builds `SELECT columns FROM ONLY table`.
 fn build_select(target: &CopyTarget) -> DmlStatement {
     let targets = target
-        .columns
+        .column_positions
         .iter()
         .map(|at| ast::Target {
             expr: ast::Expr::Column(ast::ColumnRef {
@@ -202,10 +202,10 @@ fn extract_query(statement: &ast::Statement) -> PgResult<DmlStatement> {
 /// Checks that the query is still a single statement after rule rewriting, and that it returns rows.
 fn check_returns_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
     let message = match (&plan.rule_products, plan.rule_plans()) {
-        (Some(rules), [only]) if rules.main_index.is_none() && only.ranges.is_empty() => {
+        (Some(rules), [only]) if rules.main_query_index.is_none() && only.ranges.is_empty() => {
             "COPY query must not be a utility command".into()
         }
-        (Some(rules), others) if others.len() + rules.main_index.iter().len() != 1 => {
+        (Some(rules), others) if others.len() + rules.main_query_index.iter().len() != 1 => {
             format!("{} rules are not supported for COPY", rules.rule_kind)
         }
         _ if plan.command == redoubt_analyze::query::CommandType::Select || !plan.columns.is_empty() => {
@@ -237,7 +237,7 @@ fn force_quote_flags(named: &ColumnSelection, columns: &[OutputColumn]) -> PgRes
 }
 
 /// Serializes rows in a COPY format.
-struct Encoder<'a> {
+struct RowEncoder<'a> {
     options: CopyOptions,
     columns: &'a [OutputColumn],
     force_quote: Vec<bool>,
@@ -247,7 +247,7 @@ struct Encoder<'a> {
     ascii_aliases: Vec<(char, char)>,
 }
 
-impl Encoder<'_> {
+impl RowEncoder<'_> {
     fn write_header(&self, out: &mut Vec<u8>) {
         match self.options.format {
             CopyFormat::Binary => {

@@ -42,7 +42,7 @@ pub(super) enum RewriteReason {
 }
 
 /// The object types for which CREATE, ALTER and DROP fire event triggers, grouped by catalog.
-const SUPPORTED_OBJECTS: &[(Oid, &[&str])] = &[
+const SUPPORTED_OBJECT_TYPES: &[(Oid, &[&str])] = &[
     (
         class::RELATION,
         &["TABLE", "TABLE AS", "FOREIGN TABLE", "INDEX", "SEQUENCE", "VIEW", "MATERIALIZED VIEW"],
@@ -94,7 +94,7 @@ fn object_type_of_tag(tag: &str) -> Option<&str> {
 /// Returns the catalog of the object that a command operates on, or `None` if the command fires no event triggers.
 fn catalog_of_tag(tag: &str) -> Option<Oid> {
     let found = object_type_of_tag(tag)
-        .and_then(|object| SUPPORTED_OBJECTS.iter().find(|(_, words)| words.contains(&object)));
+        .and_then(|object| SUPPORTED_OBJECT_TYPES.iter().find(|(_, words)| words.contains(&object)));
     let is_other =
         OTHER_SUPPORTED_TAGS.contains(&tag) || tag == "REINDEX" && Behavior::ReindexEventTriggers.is_on();
     found.map(|(class, _)| *class).or(is_other.then_some(class::RELATION))

@@ -80,7 +80,7 @@ pub fn mark_configuration_table(tx: Transaction<'_>, table: Oid, condition: &str
 
 /// Checks that IF NOT EXISTS may skip an existing object. In an extension's script, the object must be a member of that
 /// extension; see [`Ddl::check_if_not_exists_member`].
-pub(super) fn check_may_skip(scope: &StatementScope<'_>, class: Oid, found: Oid) -> PgResult<()> {
+pub(super) fn check_may_skip_existing(scope: &StatementScope<'_>, class: Oid, found: Oid) -> PgResult<()> {
     Ddl::new(scope.store(), &scope.search_path).check_if_not_exists_member(ObjectAddress::new(class, found))
 }
 
@@ -89,7 +89,7 @@ pub(super) fn check_may_skip_relation(
     place: &super::CreationTarget,
 ) -> PgResult<()> {
     let found = scope.catalog().relation_oid(place.namespace, &place.name)?;
-    found.map_or(Ok(()), |found| check_may_skip(scope, class::RELATION, found))
+    found.map_or(Ok(()), |found| check_may_skip_existing(scope, class::RELATION, found))
 }
 
 fn check_not_nested(tx: Transaction<'_>, verb: &str) -> PgResult<()> {
@@ -254,7 +254,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
                 .detail(format!("Extension \"{other}\" requests no relocation of extension \"{name}\".")));
         }
     }
-    let rows = rows.iter().filter(|row| row.deptype == DependencyKind::Extension.letter());
+    let rows = rows.iter().filter(|row| row.deptype == DependencyKind::Extension.deptype_code());
     let members = Vec::from_iter(rows.map(|row| ObjectAddress::new(row.classid, row.objid)));
     for &member in &members {
         check_object_owner(scope, member, false)?;

@@ -223,7 +223,7 @@ pub(super) fn import_schema(tx: Transaction<'_>, import: &ImportForeignSchema) -
         }
         return Ok(());
     }
-    let name = scope.catalog().usable_wrapper(server)?.fdwname;
+    let name = scope.catalog().foreign_data_wrapper_with_handler(server)?.fdwname;
     Err(PgError::new(
         code::FDW_NO_SCHEMAS,
         format!("foreign-data wrapper \"{name}\" does not support IMPORT FOREIGN SCHEMA"),

@@ -5,7 +5,7 @@ use crate::ddl::index_builds::index_build::with_sorted_keys;
 use redoubt_access::{BTree, HeapCheckOptions, HeapCorruption, RowVersionScan, TreeCheckOptions};
 use redoubt_catalog::{BTREE, GIN, Index, IndexMethod};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;

@@ -28,10 +28,10 @@ struct BufferTag {
 
 /// Returns the rows of the `pg_buffercache` view, with unused buffers last.
 pub fn buffer_rows(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = Vec<Datum>> + Send + use<>> {
-    let buffers = pool(scope.tx).buffers();
+    let buffers = buffer_pool(scope.tx).buffer_states();
     let ids = Vec::from_iter(buffers.iter().map(|buffer| buffer.id));
     let tags = redoubt_buffer::blocking(|| buffer_tags(scope, &ids))?;
-    scope.tx.state.listed_buffers.replace(ids);
+    scope.tx.state.buffercache_pages.replace(ids);
     Ok((0..capacity_pages(scope.tx).max(buffers.len())).map(move |at| {
         let mut row = vec![count_datum(at + 1)];
         if let Some((buffer, tag)) = buffers.get(at).zip(tags.get(at)) {
@@ -46,7 +46,7 @@ pub fn buffer_rows(scope: &StatementScope<'_>) -> PgResult<impl Iterator<Item = 
 
 /// Implements `pg_buffercache_summary`.
 pub fn summary(tx: Transaction<'_>) -> Vec<Datum> {
-    let buffers = pool(tx).buffers();
+    let buffers = buffer_pool(tx).buffer_states();
     let [used, dirty, pinned] = buffer_counts(buffers.iter());
     let usage: f64 = buffers.iter().map(|buffer| f64::from(buffer.usage_count)).sum();
     let mut row = Vec::from([used, capacity_pages(tx).saturating_sub(used), dirty, pinned].map(count_datum));
@@ -56,7 +56,7 @@ pub fn summary(tx: Transaction<'_>) -> Vec<Datum> {
 
 /// Implements `pg_buffercache_usage_counts`.
 pub fn usage_counts(tx: Transaction<'_>) -> Vec<Vec<Datum>> {
-    let buffers = pool(tx).buffers();
+    let buffers = buffer_pool(tx).buffer_states();
     let row = |usage: u8| {
         let [used, dirty, pinned] =
             buffer_counts(buffers.iter().filter(|buffer| buffer.usage_count == usage));
@@ -69,14 +69,14 @@ pub fn usage_counts(tx: Transaction<'_>) -> Vec<Vec<Datum>> {
 /// Implements `pg_buffercache_evict`. It never flushes a page.
 pub fn evict(tx: Transaction<'_>, number: i32) -> PgResult<Vec<Datum>> {
     check_superuser(tx, "pg_buffercache_evict")?;
-    let mut listed = tx.state.listed_buffers.borrow_mut();
+    let mut listed = tx.state.buffercache_pages.borrow_mut();
     if listed.is_empty() {
         *listed = cached_pages(tx);
     }
     if number < 1 || number as usize > capacity_pages(tx).max(listed.len()) {
         return Err(PgError::internal(format!("bad buffer ID: {number}")));
     }
-    let is_evicted = listed.get(number as usize - 1).is_some_and(|id| pool(tx).evict(*id));
+    let is_evicted = listed.get(number as usize - 1).is_some_and(|id| buffer_pool(tx).evict(*id));
     Ok([is_evicted, false].map(Datum::Bool).into())
 }
 
@@ -140,11 +140,11 @@ fn relation_blocks_among_pages(
     pages: &[PageId],
 ) -> PgResult<Vec<(usize, u32)>> {
     let relation = tx.session_info.shared.engine.space().relation(key)?;
-    relation.map_or(Ok(Vec::new()), |relation| relation.find_blocks_for_pages(pool(tx), pages))
+    relation.map_or(Ok(Vec::new()), |relation| relation.find_blocks_for_pages(buffer_pool(tx), pages))
 }
 
 fn evict_pages(tx: Transaction<'_>, pages: &[PageId]) -> Vec<Datum> {
-    let evicted = pages.iter().filter(|id| pool(tx).evict(**id)).count();
+    let evicted = pages.iter().filter(|id| buffer_pool(tx).evict(**id)).count();
     [evicted, 0, pages.len() - evicted].map(count_datum).into()
 }
 
@@ -162,10 +162,10 @@ fn check_superuser(tx: Transaction<'_>, function: &str) -> PgResult<()> {
 }
 
 fn cached_pages(tx: Transaction<'_>) -> Vec<PageId> {
-    pool(tx).buffers().iter().map(|buffer| buffer.id).collect()
+    buffer_pool(tx).buffer_states().iter().map(|buffer| buffer.id).collect()
 }
 
-fn pool(tx: Transaction<'_>) -> &BufferPool {
+fn buffer_pool(tx: Transaction<'_>) -> &BufferPool {
     tx.session_info.shared.engine.pool()
 }
 

@@ -40,7 +40,8 @@ pub fn approximate_tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Da
 pub fn btree_index_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_locked_relation(tx, oid, |target| {
         check_method(target, BTREE, "btree")?;
-        let found @ RelationPageStats { root: (root, level), leaf_pages, .. } = collect_page_stats(target)?;
+        let found @ RelationPageStats { root_block_and_level: (root, level), leaf_pages, .. } =
+            collect_page_stats(target)?;
         let counts = [
             u64::from(found.blocks) * PAGE_BYTES,
             root.into(),

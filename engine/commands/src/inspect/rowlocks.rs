@@ -74,5 +74,5 @@ fn mode_name(locker: &Locker, is_multi: bool) -> &'static str {
         RowLockMode::Update => "For Update",
     };
     let is_short = is_multi && locker.mode <= RowLockMode::Share && !Behavior::UniformRowLockNames.is_on();
-    if locker.has_changed || is_short { &name["For ".len()..] } else { name }
+    if locker.has_modified_row || is_short { &name["For ".len()..] } else { name }
 }

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 /// One session's connections to other servers, for `postgres_fdw` and `dblink`.
 #[derive(Default)]
-pub struct Connections {
-    fdw_connections: RefCell<Vec<Connection>>,
+pub struct RemoteConnections {
+    fdw_connections: RefCell<Vec<FdwConnection>>,
     cursor_counter: Cell<u64>,
     /// The number of the first cursor opened since the last remote rollback.
     first_cursor_since_rollback: Cell<u64>,
@@ -24,9 +24,9 @@ pub struct Connections {
     pub dblink_connections: crate::dblink::DblinkConnections,
 }
 
-struct Connection {
+struct FdwConnection {
     user_mapping: Oid,
-    server: Oid,
+    server_oid: Oid,
     server_name: Arc<str>,
     info: ConnectionInfo,
     /// The connection to the remote server. It becomes `None` if the state of the remote transaction is unknown, and
@@ -36,9 +36,9 @@ struct Connection {
     transaction_depth: usize,
 }
 
-impl Connections {
+impl RemoteConnections {
     /// Returns the connections of the session that a transaction belongs to.
-    pub fn for_transaction(tx: Transaction<'_>) -> &Connections {
+    pub fn for_transaction(tx: Transaction<'_>) -> &RemoteConnections {
         tx.host.foreign_connections().downcast_ref().expect("the session keeps this type")
     }
 
@@ -48,7 +48,7 @@ impl Connections {
     /// # Errors
     /// Returns the reason why the session cannot move.
     pub fn check_session_may_move(&self) -> Result<(), &'static str> {
-        let Connections {
+        let RemoteConnections {
             dblink_connections,
             fdw_connections: _,
             cursor_counter: _,
@@ -67,7 +67,7 @@ impl Connections {
             }
             connection.transaction_depth = 0;
         }
-        all.retain(Connection::should_keep_open);
+        all.retain(FdwConnection::should_keep_open);
         Ok(())
     }
 
@@ -87,7 +87,7 @@ impl Connections {
                 self.first_cursor_since_rollback.set(self.cursor_counter.get());
             }
         }
-        all.retain(Connection::should_keep_open);
+        all.retain(FdwConnection::should_keep_open);
     }
 
     /// Whether the transaction has used another server.
@@ -97,11 +97,11 @@ impl Connections {
 
     /// Returns the rows of `postgres_fdw_get_connections` (version 1.2). A connection is reported as valid as long as
     /// its server and user mapping options are unchanged.
-    pub fn list(&self, scope: &StatementScope<'_>, checks: bool) -> PgResult<Vec<[Datum; 6]>> {
+    pub fn connection_rows(&self, scope: &StatementScope<'_>, checks: bool) -> PgResult<Vec<[Datum; 6]>> {
         let (servers, mappings) =
             (scope.catalog().scan::<PgForeignServer>()?, scope.catalog().scan::<PgUserMapping>()?);
-        let row = |connection: &mut Connection| {
-            let server = servers.iter().find(|row| row.oid == connection.server);
+        let row = |connection: &mut FdwConnection| {
+            let server = servers.iter().find(|row| row.oid == connection.server_oid);
             let mapping = mappings.iter().find(|row| row.oid == connection.user_mapping);
             let user = match mapping.map(|row| row.umuser) {
                 None => Datum::Null,
@@ -140,11 +140,11 @@ impl Connections {
             })
         };
         let (server, mut all) = (server.map(oid).transpose()?, self.fdw_connections.borrow_mut());
-        let is_meant = |connection: &Connection| server.is_none_or(|oid| oid == connection.server);
+        let is_meant = |connection: &FdwConnection| server.is_none_or(|oid| oid == connection.server_oid);
         let closed = all
             .extract_if(.., |connection| is_meant(connection) && connection.transaction_depth == 0)
             .count();
-        for Connection { server_name, .. } in all.iter().filter(|connection| is_meant(connection)) {
+        for FdwConnection { server_name, .. } in all.iter().filter(|connection| is_meant(connection)) {
             scope.tx.warn(
                 code::WARNING,
                 format!("cannot close connection for server \"{server_name}\" because it is still in use"),
@@ -194,9 +194,9 @@ impl Connections {
                     server,
                     &info,
                 )?);
-                Connection {
+                FdwConnection {
                     user_mapping: mapping.oid,
-                    server: server.oid,
+                    server_oid: server.oid,
                     server_name: server.srvname.clone(),
                     info,
                     remote,
@@ -219,7 +219,7 @@ impl Connections {
     }
 }
 
-impl Connection {
+impl FdwConnection {
     fn query(&mut self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
         // Report only the first word. The rest may contain values that a view or a policy hides from the user.
         let verb = sql.split(' ').next().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! IMPORT FOREIGN SCHEMA.
 
-use super::Connections;
+use super::RemoteConnections;
 use super::options::parse_boolean_option;
 use crate::remote::quote_remote_name;
 use redoubt_catalog::rows::PgForeignServer;
@@ -32,7 +32,7 @@ pub(crate) fn table_definitions(
         *choice = parse_boolean_option(option.name.as_str(), &option.value)?;
     }
     let (query, schema) = (
-        |sql: String| Connections::for_transaction(scope.tx).query(scope, server, 0, &sql, None),
+        |sql: String| RemoteConnections::for_transaction(scope.tx).query(scope, server, 0, &sql, None),
         quote_literal(import.schema.as_str()),
     );
     let Some([namespace]) =

@@ -76,12 +76,12 @@ impl RemoteConnection {
 /// Performs the checks that pgwire omits: the server's nonce must extend the client's, and the iteration count must be
 /// within bounds.
 fn is_valid_challenge(client_first: &str, challenge: &str) -> bool {
-    fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
+    fn scram_attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
         message.split(',').find_map(|part| part.strip_prefix(name))
     }
-    let nonces = attribute(challenge, "r=").zip(attribute(client_first, "r="));
+    let nonces = scram_attribute(challenge, "r=").zip(scram_attribute(client_first, "r="));
     nonces.is_some_and(|(theirs, ours)| theirs.starts_with(ours))
-        && matches!(attribute(challenge, "i=").map(str::parse), Some(Ok(1..=MAX_SCRAM_ITERATIONS)))
+        && matches!(scram_attribute(challenge, "i=").map(str::parse), Some(Ok(1..=MAX_SCRAM_ITERATIONS)))
 }
 
 #[cfg(test)]

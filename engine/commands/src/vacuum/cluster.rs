@@ -10,7 +10,7 @@ use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgIndex;
 use redoubt_catalog::{Index, IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{Ident, ObjectName};
 use redoubt_statement::scope::StatementScope;

@@ -129,16 +129,16 @@ fn compute_extended_statistics(
                 redoubt_access::value::encode(value, &mut bytes).map(|_| Some(bytes))
             }
         });
-        columns.push((attno, Groups::from_keys(encoded.collect::<PgResult<Vec<_>>>()?)));
+        columns.push((attno, SampleGroups::from_keys(encoded.collect::<PgResult<Vec<_>>>()?)));
     }
-    let mut survey = CombinationAnalyzer {
+    let mut survey = ColumnSetAnalyzer {
         scope,
         columns: &columns,
         table_rows: sample.table_rows,
         distinct_counts: Vec::new(),
         dependencies: Vec::new(),
     };
-    survey.analyze_supersets(&[], &Groups::from_keys(sample.rows.iter().map(|_| ())))?;
+    survey.analyze_supersets(&[], &SampleGroups::from_keys(sample.rows.iter().map(|_| ())))?;
     let kept = |kind, mut items: Vec<ColumnSetStatistic>| {
         items.sort_by_key(|(set, _)| set.len());
         let texts: Vec<_> =
@@ -191,11 +191,11 @@ fn expression_statistics(
 fn most_common_combinations(
     desc: &TupleDesc,
     sample: &RowSample,
-    columns: &[(i16, Groups)],
+    columns: &[(i16, SampleGroups)],
     target: usize,
 ) -> McvList {
     let types: Vec<_> = desc.attrs.iter().map(|key| key.type_oid).collect();
-    let mut groups = Groups::from_keys(
+    let mut groups = SampleGroups::from_keys(
         (0..sample.rows.len())
             .map(|row| columns.iter().map(|(_, key)| key.group_of_row[row]).collect::<Vec<_>>()),
     );
@@ -232,25 +232,25 @@ pub(super) fn fits_size_limit(value: &Datum) -> bool {
 /// A set of columns, with the text of its statistic.
 type ColumnSetStatistic = (Vec<i16>, String);
 
-struct CombinationAnalyzer<'a> {
+struct ColumnSetAnalyzer<'a> {
     scope: &'a StatementScope<'a>,
-    columns: &'a [(i16, Groups)],
+    columns: &'a [(i16, SampleGroups)],
     table_rows: f64,
     distinct_counts: Vec<ColumnSetStatistic>,
     dependencies: Vec<ColumnSetStatistic>,
 }
 
-impl CombinationAnalyzer<'_> {
+impl ColumnSetAnalyzer<'_> {
     /// Computes statistics for every column set that is formed by adding later columns to `set`. A statistics object
     /// has at most eight columns, which bounds the number of sets.
-    fn analyze_supersets(&mut self, set: &[i16], groups: &Groups) -> PgResult<()> {
+    fn analyze_supersets(&mut self, set: &[i16], groups: &SampleGroups) -> PgResult<()> {
         let later =
             self.columns.iter().position(|(attno, _)| Some(attno) == set.last()).map_or(0, |at| at + 1);
         for (attno, column) in &self.columns[later..] {
             self.scope.session_info().backend.check_for_interrupts()?;
             let (set, groups) = (
                 [set, &[*attno]].concat(),
-                Groups::from_keys(groups.group_of_row.iter().zip(&column.group_of_row)),
+                SampleGroups::from_keys(groups.group_of_row.iter().zip(&column.group_of_row)),
             );
             let list = set.iter().map(i16::to_string).collect::<Vec<_>>().join(", ");
             if set.len() > 1 {
@@ -272,15 +272,15 @@ impl CombinationAnalyzer<'_> {
 }
 
 /// The sample's rows, grouped by equal values.
-struct Groups {
+struct SampleGroups {
     group_of_row: Vec<usize>,
     sizes: Vec<usize>,
 }
 
-impl Groups {
-    fn from_keys<K: Hash + Eq>(keys: impl IntoIterator<Item = K>) -> Groups {
+impl SampleGroups {
+    fn from_keys<K: Hash + Eq>(keys: impl IntoIterator<Item = K>) -> SampleGroups {
         let (mut numbers, mut groups) =
-            (HashMap::new(), Groups { group_of_row: Vec::new(), sizes: Vec::new() });
+            (HashMap::new(), SampleGroups { group_of_row: Vec::new(), sizes: Vec::new() });
         for key in keys {
             let number = *numbers.entry(key).or_insert(groups.sizes.len());
             groups.sizes.resize(numbers.len(), 0);
@@ -299,7 +299,7 @@ impl Groups {
 
     /// Returns the degree to which the column `other` functionally depends on the columns that define these groups of
     /// rows. That is the fraction of rows whose group has only one value of `other`.
-    fn dependency_degree(&self, other: &Groups) -> f64 {
+    fn dependency_degree(&self, other: &SampleGroups) -> f64 {
         let (mut values, mut agreeing) = (vec![None; self.sizes.len()], self.sizes.clone());
         for (&group, &value) in self.group_of_row.iter().zip(&other.group_of_row) {
             if *values[group].get_or_insert(value) != value {

@@ -2,7 +2,7 @@
 //! copied to new storage, in index order for CLUSTER, so that the old storage's free space is released. Versions keep
 //! their visibility information, so older snapshots see the same rows as before.
 
-use super::{Options, VacuumTarget, lock_target, report_info};
+use super::{VacuumCommandOptions, VacuumTarget, lock_target, report_info};
 use crate::ddl::index_builds::index_build::{as_tuple, with_sorted_keys};
 use crate::ddl::index_builds::progress::report_row_scanned;
 use crate::ddl::tables::rewrite::rebuild_indexes;
@@ -11,7 +11,7 @@ use redoubt_access::{HeapRewrite, RowVersionScan, RowWithVersions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::PgResult;
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -37,7 +37,11 @@ pub(super) struct RewriteCounts {
 }
 
 /// Runs VACUUM FULL on one table. Returns false if it was skipped.
-pub(super) fn vacuum_full(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -> PgResult<bool> {
+pub(super) fn vacuum_full(
+    tx: Transaction<'_>,
+    target: &VacuumTarget,
+    options: VacuumCommandOptions,
+) -> PgResult<bool> {
     let Some(relation) = lock_target(tx, target, LockMode::AccessExclusive, options, "vacuum")? else {
         return Ok(false);
     };

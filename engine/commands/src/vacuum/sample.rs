@@ -2,12 +2,12 @@
 //! `pg_class`.
 
 use super::tree::{analyze_inheritance_tree, schema_name};
-use super::{Options, VacuumTarget, lock_target, report_info};
+use super::{VacuumCommandOptions, VacuumTarget, lock_target, report_info};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgStatistic;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::extension::{self, ExtensionSymbol, SUMMARY_STAKIND};
 use redoubt_functions::{ArrayValue, Datum, Oid, TupleDesc};
 use redoubt_statement::scope::StatementScope;
@@ -32,7 +32,11 @@ const PHASE_SAMPLING_INHERITED: u32 = 2;
 const PHASE_COMPUTING_STATS: u32 = 3;
 const PHASE_COMPUTING_EXTENDED_STATS: u32 = 4;
 
-pub(super) fn analyze_table(tx: Transaction<'_>, target: &VacuumTarget, options: Options) -> PgResult<()> {
+pub(super) fn analyze_table(
+    tx: Transaction<'_>,
+    target: &VacuumTarget,
+    options: VacuumCommandOptions,
+) -> PgResult<()> {
     if tx.session_info.backend.progress.read_if_running(Command::Analyze).is_some()
         || super::full::is_in_vacuum_full(tx) && tx.rejects_leniency(Leniency::AnalyzeInVacuumFull)
     {
@@ -56,7 +60,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &VacuumTarget, options:
     let _shown =
         backend.start_progress(Command::Analyze, relation.oid, &[(ProgressParam::ANALYZE_PHASE, phase)]);
     let scope = StatementScope::current(tx)?;
-    let columns = columns_to_analyze(tx, &relation, &target.columns);
+    let columns = columns_to_analyze(tx, &relation, &target.attnums);
     if relation.kind == 'p' {
         if options.verbose {
             let place = format!("{}.{}", schema_name(&scope, &relation)?, relation.name);
@@ -100,7 +104,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &VacuumTarget, options:
     for index in scope.catalog().relation_indexes(&relation)? {
         let pages = index.open(scope.engine())?.nblocks();
         let mut keys = columns_to_analyze(tx, &*scope.relation(index.oid)?, &[]);
-        keys.retain(|_| target.columns.is_empty());
+        keys.retain(|_| target.attnums.is_empty());
         let entries = super::indexes::analyze_index(&scope, &relation, &index, &keys, &rows)?;
         store.set_relation_size(index.oid, pages as i32, entries as f32, 0)?;
     }
@@ -196,7 +200,7 @@ impl StatisticsSlots {
             staattnum: attno,
             stainherit: false,
             stanullfrac: statistics.null_fraction as f32,
-            stawidth: statistics.width,
+            stawidth: statistics.average_width,
             stadistinct: statistics.n_distinct as f32,
             stakind1: one.kind,
             stakind2: two.kind,

@@ -2,11 +2,11 @@
 //! (PostgreSQL's `acquire_inherited_sample_rows`).
 
 use super::sample::store_statistics;
-use super::{Options, report_info};
+use super::{VacuumCommandOptions, report_info};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::PgResult;
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::Datum;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::statistics::sampling::{AnalyzedColumn, RowSample, SAMPLE_ROWS_PER_TARGET_UNIT};
@@ -25,7 +25,7 @@ pub(super) fn analyze_inheritance_tree(
     scope: &StatementScope<'_>,
     root: &Arc<Relation>,
     columns: &[AnalyzedColumn],
-    options: Options,
+    options: VacuumCommandOptions,
 ) -> PgResult<f64> {
     let mut tables = Vec::new();
     let list = || Ok(scope.catalog().all_inheritors(root.oid)?.iter().map(|(oid, _)| *oid).collect());

@@ -47,7 +47,7 @@ pub(super) fn truncate_tail(
         // Release the lock early, because readers take every lock that is still held at commit. They do not need this
         // one: the blocks stay readable there, and contain no row visible to their snapshots.
         if outcome == LockOutcome::Acquired {
-            txn.manager().locks().release_early(txn.backend(), tag, LockMode::AccessExclusive);
+            txn.manager().locks().release_before_txn_end(txn.backend(), tag, LockMode::AccessExclusive);
         }
         removed += cut;
         if cut < BATCH_PAGES {

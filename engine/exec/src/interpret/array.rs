@@ -3,7 +3,7 @@
 use super::Interpreter;
 use super::elements::{ArrayCache, compare_with_elements};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{ArrayValue, CallContext, Datum, Dimension, Jsonb, fixed_element};
+use redoubt_functions::{ArrayValue, CallContext, Datum, Dimension, Jsonb, fixed_length_array_element};
 use redoubt_plan::Slot;
 use redoubt_plan::program::{ArrayCast, ArrayOp, SubscriptOp};
 use std::sync::Arc;
@@ -68,12 +68,12 @@ pub fn eval_subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum
             };
         }
         Datum::Jsonb(value) => return jsonb_subscript(value, op, value_of),
-        _ if op.slice => return Err(fixed_slice_error()),
+        _ if op.slice => return Err(fixed_length_slice_error()),
         fixed => {
             return match op.indexes[..] {
                 [(_, Some(index))] => match value_of(index) {
                     Datum::Null => Ok(Datum::Null),
-                    index => Ok(fixed_element(fixed, index.as_int4()?)?.unwrap_or(Datum::Null)),
+                    index => Ok(fixed_length_array_element(fixed, index.as_int4()?)?.unwrap_or(Datum::Null)),
                 },
                 _ => Ok(Datum::Null),
             };
@@ -127,7 +127,7 @@ fn jsonb_subscript<'v>(
 }
 
 /// Returns the `0A000` error for slicing a fixed-length array, with PostgreSQL's message.
-pub(super) fn fixed_slice_error() -> PgError {
+pub(super) fn fixed_length_slice_error() -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, "slices of fixed-length arrays not implemented")
 }
 

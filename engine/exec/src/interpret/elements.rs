@@ -27,20 +27,20 @@ impl ElementSet {
             return None;
         }
         let present = array.elems.iter().enumerate().filter(|(_, element)| !element.is_null());
-        let mut hashes: Vec<_> = present.map(|(at, element)| (hash(type_oid, element), at)).collect();
+        let mut hashes: Vec<_> = present.map(|(at, element)| (hash_element(type_oid, element), at)).collect();
         hashes.sort_unstable();
         Some(ElementSet { type_oid, hashes })
     }
 
     /// Returns the indices of the elements that may equal a value.
     fn candidate_indices(&self, value: &Datum) -> impl Iterator<Item = usize> {
-        let wanted = hash(self.type_oid, value);
+        let wanted = hash_element(self.type_oid, value);
         let first = self.hashes.partition_point(|(hash, _)| *hash < wanted);
         self.hashes[first..].iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, at)| *at)
     }
 }
 
-fn hash(type_oid: Oid, value: &Datum) -> u64 {
+fn hash_element(type_oid: Oid, value: &Datum) -> u64 {
     hash_keys(std::iter::once((type_oid, value)))
 }
 

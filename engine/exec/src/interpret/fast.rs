@@ -155,35 +155,35 @@ mod tests {
 
     /// The functions that the interpreter computes inline, by OID and C symbol, with the kinds of sample operands to
     /// test.
-    const FAST_FUNCTIONS: &[(u32, &str, SampleKind, SampleKind)] = &[
-        (65, "int4eq", SampleKind::Int4, SampleKind::Int4),
-        (66, "int4lt", SampleKind::Int4, SampleKind::Int4),
-        (144, "int4ne", SampleKind::Int4, SampleKind::Int4),
-        (147, "int4gt", SampleKind::Int4, SampleKind::Int4),
-        (149, "int4le", SampleKind::Int4, SampleKind::Int4),
-        (150, "int4ge", SampleKind::Int4, SampleKind::Int4),
-        (177, "int4pl", SampleKind::Int4, SampleKind::Int4),
-        (181, "int4mi", SampleKind::Int4, SampleKind::Int4),
-        (141, "int4mul", SampleKind::Int4, SampleKind::Int4),
-        (463, "int8pl", SampleKind::Int8, SampleKind::Int8),
-        (464, "int8mi", SampleKind::Int8, SampleKind::Int8),
-        (465, "int8mul", SampleKind::Int8, SampleKind::Int8),
-        (467, "int8eq", SampleKind::Int8, SampleKind::Int8),
-        (1274, "int84pl", SampleKind::Int8, SampleKind::Int4),
-        (1278, "int48pl", SampleKind::Int4, SampleKind::Int8),
-        (1275, "int84mi", SampleKind::Int8, SampleKind::Int4),
-        (1280, "int48mul", SampleKind::Int4, SampleKind::Int8),
-        (852, "int48eq", SampleKind::Int4, SampleKind::Int8),
-        (1852, "int28lt", SampleKind::Int2, SampleKind::Int8),
-        (63, "int2eq", SampleKind::Int2, SampleKind::Int2),
-        (67, "texteq", SampleKind::Text, SampleKind::Text),
-        (740, "text_lt", SampleKind::Text, SampleKind::Text),
-        (743, "text_ge", SampleKind::Text, SampleKind::Text),
-        (84, "boolne", SampleKind::Bool, SampleKind::Bool),
+    const FAST_FUNCTIONS: &[(u32, &str, SampleOperandKind, SampleOperandKind)] = &[
+        (65, "int4eq", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (66, "int4lt", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (144, "int4ne", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (147, "int4gt", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (149, "int4le", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (150, "int4ge", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (177, "int4pl", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (181, "int4mi", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (141, "int4mul", SampleOperandKind::Int4, SampleOperandKind::Int4),
+        (463, "int8pl", SampleOperandKind::Int8, SampleOperandKind::Int8),
+        (464, "int8mi", SampleOperandKind::Int8, SampleOperandKind::Int8),
+        (465, "int8mul", SampleOperandKind::Int8, SampleOperandKind::Int8),
+        (467, "int8eq", SampleOperandKind::Int8, SampleOperandKind::Int8),
+        (1274, "int84pl", SampleOperandKind::Int8, SampleOperandKind::Int4),
+        (1278, "int48pl", SampleOperandKind::Int4, SampleOperandKind::Int8),
+        (1275, "int84mi", SampleOperandKind::Int8, SampleOperandKind::Int4),
+        (1280, "int48mul", SampleOperandKind::Int4, SampleOperandKind::Int8),
+        (852, "int48eq", SampleOperandKind::Int4, SampleOperandKind::Int8),
+        (1852, "int28lt", SampleOperandKind::Int2, SampleOperandKind::Int8),
+        (63, "int2eq", SampleOperandKind::Int2, SampleOperandKind::Int2),
+        (67, "texteq", SampleOperandKind::Text, SampleOperandKind::Text),
+        (740, "text_lt", SampleOperandKind::Text, SampleOperandKind::Text),
+        (743, "text_ge", SampleOperandKind::Text, SampleOperandKind::Text),
+        (84, "boolne", SampleOperandKind::Bool, SampleOperandKind::Bool),
     ];
 
     #[derive(Clone, Copy, PartialEq)]
-    enum SampleKind {
+    enum SampleOperandKind {
         Int2,
         Int4,
         Int8,
@@ -191,15 +191,17 @@ mod tests {
         Bool,
     }
 
-    fn sample_values(kind: SampleKind) -> (u32, Vec<Datum>) {
+    fn sample_values(kind: SampleOperandKind) -> (u32, Vec<Datum>) {
         match kind {
-            SampleKind::Int2 => (types::INT2, [-5, 0, 7, i16::MAX].map(Datum::Int2).into()),
-            SampleKind::Int4 => (types::INT4, [i32::MIN, -1, 0, 1, 7, i32::MAX].map(Datum::Int4).into()),
-            SampleKind::Int8 => {
+            SampleOperandKind::Int2 => (types::INT2, [-5, 0, 7, i16::MAX].map(Datum::Int2).into()),
+            SampleOperandKind::Int4 => {
+                (types::INT4, [i32::MIN, -1, 0, 1, 7, i32::MAX].map(Datum::Int4).into())
+            }
+            SampleOperandKind::Int8 => {
                 (types::INT8, [i64::MIN, -1, 0, 7, 1 << 40, i64::MAX].map(Datum::Int8).into())
             }
-            SampleKind::Text => (types::TEXT, ["", "a", "ab", "é", "b"].map(Datum::text).into()),
-            SampleKind::Bool => (types::BOOL, vec![Datum::Bool(false), Datum::Bool(true)]),
+            SampleOperandKind::Text => (types::TEXT, ["", "a", "ab", "é", "b"].map(Datum::text).into()),
+            SampleOperandKind::Bool => (types::BOOL, vec![Datum::Bool(false), Datum::Bool(true)]),
         }
     }
 

@@ -22,7 +22,7 @@ pub(super) fn eval_null_test(value: &Datum, negated: bool) -> bool {
 
 /// Copies a field if it exists and has the type that the plan expects. Otherwise does nothing and returns false.
 #[inline(never)]
-pub(super) fn copy_field(frame: &mut [Datum], row: Slot, field: i16, ty: (Oid, i32), out: Slot) -> bool {
+pub(super) fn try_copy_field(frame: &mut [Datum], row: Slot, field: i16, ty: (Oid, i32), out: Slot) -> bool {
     let Ok([Datum::Record(row), out]) = frame.get_disjoint_mut([row.index(), out.index()]) else {
         return false;
     };

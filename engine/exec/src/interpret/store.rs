@@ -6,7 +6,7 @@ use redoubt_functions::{
     assign_slice,
 };
 use redoubt_plan::Slot;
-use redoubt_plan::program::{AssignmentTarget, Container, PartialAssignOp};
+use redoubt_plan::program::{AssignmentTarget, PartialAssignOp, SubscriptContainer};
 use std::sync::Arc;
 
 /// The subscripts of an assignment, as the slots of their lower and upper bounds.
@@ -28,8 +28,10 @@ pub(super) fn assign_part(op: &PartialAssignOp, frame: &[Datum], env: &dyn Env) 
             Ok(Datum::Record(Arc::new(record)))
         }
         AssignmentTarget::Subscript { indexes, slice, container } => match container {
-            Container::Array(element) if *slice => store_in_slice(old, *element, indexes, new, frame),
-            Container::Array(element) => {
+            SubscriptContainer::Array(element) if *slice => {
+                store_in_slice(old, *element, indexes, new, frame)
+            }
+            SubscriptContainer::Array(element) => {
                 let empty;
                 let array = match old {
                     Datum::Null => {
@@ -42,10 +44,10 @@ pub(super) fn assign_part(op: &PartialAssignOp, frame: &[Datum], env: &dyn Env) 
                 let changed = assign_element(array, &read_subscripts(indexes, frame)?, new.clone())?;
                 Ok(Datum::Array(Arc::new(changed)))
             }
-            Container::FixedLength => {
+            SubscriptContainer::FixedLength => {
                 let subscripts = read_subscripts(indexes, frame)?;
                 if *slice {
-                    return Err(super::array::fixed_slice_error());
+                    return Err(super::array::fixed_length_slice_error());
                 }
                 // Fixed-length arrays cannot store NULLs.
                 if old.is_null() || new.is_null() {
@@ -57,11 +59,11 @@ pub(super) fn assign_part(op: &PartialAssignOp, frame: &[Datum], env: &dyn Env) 
                 };
                 assign_fixed_element(old, index, new)
             }
-            Container::Extension(subscript) => {
+            SubscriptContainer::Extension(subscript) => {
                 let key = indexes[0].1.map_or(&Datum::Null, |slot| &frame[slot.index()]);
                 (subscript.assign)(old, key, new)
             }
-            Container::Jsonb => store_in_jsonb(
+            SubscriptContainer::Jsonb => store_in_jsonb(
                 old,
                 indexes.iter().map(|(_, key)| key.map_or(&Datum::Null, |slot| &frame[slot.index()])),
                 new,

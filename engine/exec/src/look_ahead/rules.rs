@@ -1,6 +1,6 @@
 //! The conditions under which look-ahead may compute input rows before they are needed.
 
-use crate::context::Relations;
+use crate::context::SessionInterface;
 use crate::exec::Exec;
 use redoubt_analyze::properties::FunctionEffect;
 use redoubt_analyze::query::CommandType;
@@ -45,16 +45,16 @@ pub(super) fn may_look_ahead(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
         && x.ctx.storage.txn.isolation() != Isolation::Serializable
         && plan.ctes.iter().all(Option::is_none)
         && (is_read_to_end(x, consumer) || x.fetches_all_rows && discards_no_rows(plan, input))
-        && is_order_independent(x)?)
+        && is_evaluation_order_independent(x)?)
 }
 
 /// Whether the result is independent of when and how often the plan's expressions are evaluated.
-pub(crate) fn is_order_independent(x: &Exec<'_>) -> PgResult<bool> {
+pub(crate) fn is_evaluation_order_independent(x: &Exec<'_>) -> PgResult<bool> {
     are_calls_order_independent(x.plan, x.ctx.storage.relations, false)
 }
 
 /// Whether the plan modifies a single target, and none of its expressions can run SQL that would see the changes.
-pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
+pub(crate) fn no_sql_sees_changes(x: &Exec<'_>) -> PgResult<bool> {
     let changes = x.plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::ModifyTable(_)));
     Ok(changes.count() == 1 && are_calls_order_independent(x.plan, x.ctx.storage.relations, true)?)
 }
@@ -63,13 +63,13 @@ pub(crate) fn runs_no_other_statement(x: &Exec<'_>) -> PgResult<bool> {
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read.
-pub fn cannot_see_inserted_rows(plan: &Plan, relations: &dyn Relations) -> PgResult<bool> {
+pub fn cannot_see_inserted_rows(plan: &Plan, relations: &dyn SessionInterface) -> PgResult<bool> {
     Ok(plan.read_only && are_calls_order_independent(plan, relations, true)?)
 }
 
 fn are_calls_order_independent(
     plan: &Plan,
-    relations: &dyn Relations,
+    relations: &dyn SessionInterface,
     allows_generators: bool,
 ) -> PgResult<bool> {
     // A trigger may change a setting, or read a sequence's last value.

@@ -13,15 +13,26 @@ use redoubt_plan::{NodeId, NodeKind, children};
 
 /// Adds to `lookups` the index searches that a subtree will start with, if their keys can be computed from the current
 /// slots. The subtree must not be in the middle of a scan.
-pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut IndexPrefetcher) -> PgResult<()> {
+pub(crate) fn add_initial_index_searches(
+    x: &mut Exec<'_>,
+    id: NodeId,
+    lookups: &mut IndexPrefetcher,
+) -> PgResult<()> {
     let inputs = match &x.plan.nodes[id.index()].kind {
         NodeKind::IndexScan(node) => {
             let direction = if node.backward { Direction::Backward } else { Direction::Forward };
             let table = (!node.index_only).then_some(node.scan.relid);
-            return add_scan(x, &node.index, &node.conditions, direction, table, lookups);
+            return add_index_search(x, &node.index, &node.conditions, direction, table, lookups);
         }
         NodeKind::BitmapIndexScan(node) => {
-            return add_scan(x, &node.index, &node.conditions, Direction::Forward, Some(node.relid), lookups);
+            return add_index_search(
+                x,
+                &node.index,
+                &node.conditions,
+                Direction::Forward,
+                Some(node.relid),
+                lookups,
+            );
         }
         NodeKind::Append { children, pruning: Some(pruning), .. }
         | NodeKind::MergeAppend(MergeAppend { children, pruning: Some(pruning), .. }) => {
@@ -35,10 +46,10 @@ pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut IndexP
         NodeKind::Offload { .. } | NodeKind::Material(_) => Vec::new(),
         other => children(other),
     };
-    inputs.into_iter().try_for_each(|input| add_first_scans(x, input, lookups))
+    inputs.into_iter().try_for_each(|input| add_initial_index_searches(x, input, lookups))
 }
 
-fn add_scan<'a>(
+fn add_index_search<'a>(
     x: &mut Exec<'a>,
     index: &IndexInfo,
     conditions: &'a [IndexCondition],

@@ -1,7 +1,7 @@
 //! The Append node, which returns the rows of each child in turn.
 
 use crate::exec::Exec;
-use crate::look_ahead::{add_first_scans, ignore_prefetch_error, is_order_independent};
+use crate::look_ahead::{add_initial_index_searches, ignore_prefetch_error, is_evaluation_order_independent};
 use crate::node::{Node, PlanState};
 use crate::table::TableRow;
 use redoubt_access::IndexPrefetcher;
@@ -51,10 +51,10 @@ impl AppendChildren {
     /// Prefetches the first pages of the unpruned children from index `first` on. None of them may have started yet.
     pub(super) fn prefetch_children(&mut self, x: &mut Exec<'_>, first: usize) -> PgResult<()> {
         let window = self.read_ahead.next_prefetch_count(x.ctx.storage.engine.pool());
-        if window > 0 && is_order_independent(x)? {
+        if window > 0 && is_evaluation_order_independent(x)? {
             let mut lookups = IndexPrefetcher::default();
             for &at in self.unpruned_indices.iter().skip(first).take(window) {
-                ignore_prefetch_error(add_first_scans(x, self.states[at].id(), &mut lookups))?;
+                ignore_prefetch_error(add_initial_index_searches(x, self.states[at].id(), &mut lookups))?;
             }
             lookups.start();
         }

@@ -1,7 +1,7 @@
 //! BitmapHeapScan over BitmapIndexScan, BitmapAnd and BitmapOr. It returns rows in the order of the table's pages.
 
 use super::index_scan::{
-    self, CurrentElement, KeyRanges, MAX_RETAINED_BYTES, RecheckMode, comparison_operand,
+    self, CurrentElement, KeyRanges, MAX_RETAINED_BUFFER_BYTES, RecheckMode, comparison_operand,
 };
 use crate::bitmap::TidBitmap;
 use crate::counters::NodeScanCounters;
@@ -48,7 +48,7 @@ struct BitmapSearchState {
     ranges: KeyRanges,
     scan: Option<BTreeScan>,
     /// For a GIN index, whether the rows on exact pages are certain to satisfy the conditions.
-    is_exact: bool,
+    gin_matches_are_exact: bool,
 }
 
 impl BitmapScanState {
@@ -76,11 +76,11 @@ impl BitmapScanState {
             let reader = self.table.insert(TableReader::for_scan(x, &node.scan)?);
             self.counters = NodeScanCounters::new(x, reader.table.heap.rel_node().0)?;
         }
-        self.search.is_exact = false;
+        self.search.gin_matches_are_exact = false;
         self.bitmap = Some(build_bitmap(x, node.bitmap, &mut self.search)?);
         self.recheck = match &x.plan.nodes[node.bitmap.index()].kind {
             NodeKind::BitmapIndexScan(scan)
-                if self.search.is_exact && scan.exprs.len() == node.recheck.exprs.len() =>
+                if self.search.gin_matches_are_exact && scan.exprs.len() == node.recheck.exprs.len() =>
             {
                 RecheckMode::Skipped
             }
@@ -118,7 +118,7 @@ impl BitmapScanState {
         }
         let tids = &self.tids[self.fetched_tid_count..];
         let tids = &tids[..tids.len().min(x.plan.settings.batch_rows)];
-        self.fetched_tid_count += self.rows.fetch(heap, tids, snapshot, &mut self.buf)?;
+        self.fetched_tid_count += self.rows.fetch_same_block(heap, tids, snapshot, &mut self.buf)?;
         self.buf.unpin();
         heap.prefetch_after_miss(&mut self.buf, bitmap.blocks());
         Ok(true)
@@ -128,7 +128,7 @@ impl BitmapScanState {
 fn count_heap_block(x: &mut Exec<'_>, id: NodeId, lossy: bool) {
     x.update_stats(id, |stats| {
         let (mut exact_pages, mut lossy_pages) = match stats.detail {
-            Some(NodeDetail::HeapBlocks { exact, lossy }) => (exact, lossy),
+            Some(NodeDetail::HeapBlocks { exact_pages: exact, lossy_pages: lossy }) => (exact, lossy),
             _ => (0, 0),
         };
         if lossy {
@@ -136,7 +136,7 @@ fn count_heap_block(x: &mut Exec<'_>, id: NodeId, lossy: bool) {
         } else {
             exact_pages += 1
         }
-        stats.detail = Some(NodeDetail::HeapBlocks { exact: exact_pages, lossy: lossy_pages });
+        stats.detail = Some(NodeDetail::HeapBlocks { exact_pages, lossy_pages });
     });
 }
 
@@ -159,9 +159,9 @@ fn build_bitmap(x: &mut Exec<'_>, id: NodeId, search: &mut BitmapSearchState) ->
                     search_gist(x, node, columns, element, &mut bitmap)
                 })?,
                 IndexForm::Gin(classes) => search_per_array_element(x, node, |x, element| {
-                    search_gin(x, node, classes, element, &mut bitmap, &mut search.is_exact)
+                    search_gin(x, node, classes, element, &mut bitmap, &mut search.gin_matches_are_exact)
                 })?,
-                IndexForm::Bloom(layout) => crate::bloom::search(x, node, layout, &mut bitmap)?,
+                IndexForm::Bloom(layout) => crate::bloom::search_bloom(x, node, layout, &mut bitmap)?,
                 IndexForm::Brin(layout) => search_per_array_element(x, node, |x, element| {
                     search_brin(x, node, layout, element, &mut bitmap)
                 })?,
@@ -355,7 +355,7 @@ fn search_brin<'a>(
             None if matches!(condition.test, IndexTest::IsNull) => BrinTest::IsNull,
             None => BrinTest::Between(0..=u128::MAX),
             Some((_, Datum::Null)) => return Ok(0),
-            Some((strategy, value)) => crate::brin_key::condition_test(
+            Some((strategy, value)) => crate::brin_key::brin_condition_test(
                 layout.classes[at],
                 &node.index.columns[at],
                 strategy,
@@ -425,7 +425,7 @@ impl Node for BitmapScanState {
         self.buf.reset();
         self.lossy_read_ahead = ReadAhead::default();
         self.search.ranges.reset();
-        self.search.scan.iter_mut().for_each(|scan| scan.reset(MAX_RETAINED_BYTES));
+        self.search.scan.iter_mut().for_each(|scan| scan.reset(MAX_RETAINED_BUFFER_BYTES));
         self.table.iter().for_each(|table| table.last_row.set(None));
         true
     }

@@ -19,10 +19,10 @@ impl CteScanState {
 impl Node for CteScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::CteScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        if !x.fetch_cte(node.cte, self.next_row)? {
+        if !x.fetch_cte(node.cte_index, self.next_row)? {
             return Ok(false);
         }
-        let state = x.ctes[node.cte].as_mut().expect("just fetched");
+        let state = x.ctes[node.cte_index].as_mut().expect("just fetched");
         let row = state.store.row(self.next_row)?;
         for &(column, slot) in &node.columns {
             x.frame[slot.index()] = row[column].clone();
@@ -51,7 +51,7 @@ impl WorkTableScanState {
 impl Node for WorkTableScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::WorkTableScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let table = &mut x.work_tables[node.cte];
+        let table = &mut x.work_tables[node.cte_index];
         if self.next_row >= table.len() {
             return Ok(false);
         }

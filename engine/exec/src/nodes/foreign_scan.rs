@@ -16,7 +16,7 @@ use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 const CTID_ATTNO: i16 = -1;
 const TABLEOID_ATTNO: i16 = -6;
 /// The number of extra columns at the end of a row that will be modified: its remote `tableoid` and `ctid`.
-const ROW_ID_COLUMNS: usize = 2;
+const ROW_ID_COLUMN_COUNT: usize = 2;
 
 pub(crate) struct ForeignScanState {
     id: NodeId,
@@ -50,7 +50,7 @@ impl ForeignScanState {
         };
         let width = match &node.remote_query {
             Some(query) if node.table_columns.is_some() && node.modifying_command.is_some() => {
-                query.columns.len() + ROW_ID_COLUMNS
+                query.columns.len() + ROW_ID_COLUMN_COUNT
             }
             Some(query) => query.columns.len().max(1),
             None => desc.len(),
@@ -81,7 +81,7 @@ impl Node for ForeignScanState {
         }
         let (rows, position) = (self.rows.as_mut().expect("the scan has started"), self.next_row);
         let columns = node.remote_query.as_ref().map(|query| &query.columns[..]);
-        if let (ForeignScanProgress::Changed(count), Some([])) = (self.progress, columns) {
+        if let (ForeignScanProgress::RowsChanged(count), Some([])) = (self.progress, columns) {
             // Without RETURNING, the changed rows are only counted.
             self.next_row += 1;
             return Ok(position < count);
@@ -94,9 +94,9 @@ impl Node for ForeignScanState {
         match (&node.table_columns, columns) {
             (Some(table), None) => write_row_slots(x, table, stored)?,
             (Some(table), Some(columns)) => {
-                let mut row = vec![Datum::Null; x.plan.ranges[table.range].column_types.len()];
+                let mut row = vec![Datum::Null; x.plan.ranges[table.rt_index].column_types.len()];
                 for (column, text) in columns.iter().zip(stored) {
-                    row[column.index] = parse_remote_value(x, column, text)?;
+                    row[column.column_index] = parse_remote_value(x, column, text)?;
                 }
                 if node.modifying_command.is_some() {
                     row.extend_from_slice(&stored[columns.len()..]);
@@ -154,23 +154,23 @@ fn bind_parameters<'a>(
 
 /// Converts the remote server's text to a value of the column's type.
 fn parse_remote_value(x: &Exec<'_>, column: &RemoteColumn, text: &Datum) -> PgResult<Datum> {
-    let range = &x.plan.ranges[column.range];
-    let ty = range.column_types[column.index];
+    let range = &x.plan.ranges[column.rt_index];
+    let ty = range.column_types[column.column_index];
     let value = match text {
         Datum::Null => io::null_input(ty.type_oid, x.ctx.env),
         text => io::input(ty.type_oid, ty.typmod, text.as_str()?, x.ctx.env),
     };
     value.map_err(|error| {
-        error.context(match range.column_names.get(column.index) {
+        error.context(match range.column_names.get(column.column_index) {
             Some(name) => format!("column \"{name}\" of foreign table \"{}\"", range.alias),
-            None => format!("column {} of the remote query", column.index + 1),
+            None => format!("column {} of the remote query", column.column_index + 1),
         })
     })
 }
 
 /// Writes a foreign table's row to the scan's slots.
 fn write_row_slots(x: &mut Exec<'_>, scan: &ScanColumns, row: &[Datum]) -> PgResult<()> {
-    let (_, desc) = table_oid_and_desc(x.plan, scan.range);
+    let (_, desc) = table_oid_and_desc(x.plan, scan.rt_index);
     for &(attno, slot) in &scan.columns {
         x.set(slot, row[attno as usize - 1].clone());
     }

@@ -10,7 +10,7 @@ use super::nested_loop::null_extend;
 use crate::exec::Exec;
 use crate::keys::{are_identical, equal_values, hash_collated, hash_keys};
 use crate::node::{Node, PlanState};
-use batches::{JoinBatches, Side};
+use batches::{HashJoinSide, JoinBatches};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::collation::ValueOrder;
@@ -72,7 +72,7 @@ impl HashJoinState {
             }
             // The hash table also drops duplicate keys, but duplicates for a later batch would first be written to its
             // file.
-            if self.batches.is_some() && needs_only_keys(node) {
+            if self.batches.is_some() && needs_one_row_per_key(node) {
                 if are_identical(&row, &last_keys) {
                     continue;
                 }
@@ -107,14 +107,18 @@ impl HashJoinState {
         if let Some(batches) = &mut self.batches
             && !batches.is_in_current_batch(hash)
         {
-            return batches.spill_row(Side::Inner, hash, row.iter());
+            return batches.spill_row(HashJoinSide::Inner, hash, row.iter());
         }
         let node = hash_join_plan(x, self.id);
-        if needs_only_keys(node) && table.is_duplicate_key(hash, &row[..node.keys.len()]) {
+        if needs_one_row_per_key(node) && table.is_duplicate_key(hash, &row[..node.keys.len()]) {
             return Ok(());
         }
         table.insert(hash, row.drain(..))?;
-        if table.bytes() > x.ctx.storage.work_limits.hash_bytes { self.increase_batches(x) } else { Ok(()) }
+        if table.bytes() > x.ctx.storage.work_limits.hash_limit_bytes {
+            self.increase_batches(x)
+        } else {
+            Ok(())
+        }
     }
 
     /// Doubles the number of batches because the table is too large, and spills the rows that now belong to later
@@ -127,7 +131,7 @@ impl HashJoinState {
             Some(batches) => batches,
             None => self.batches.insert(Box::new(JoinBatches::new(work)?)),
         };
-        if !batches.can_grow || table.bytes() < batches.min_bytes_to_split() {
+        if !batches.can_grow || table.bytes() < batches.min_table_bytes_to_double() {
             return Ok(());
         }
         batches.double_batch_count()?;
@@ -137,7 +141,7 @@ impl HashJoinState {
             if batches.is_in_current_batch(hash) {
                 table.insert(hash, keys.iter().chain(values).cloned())
             } else {
-                batches.spill_row(Side::Inner, hash, keys.iter().chain(values))
+                batches.spill_row(HashJoinSide::Inner, hash, keys.iter().chain(values))
             }
         })?;
         batches.can_grow = table.len() > 0 && table.len() < full.len();
@@ -195,7 +199,7 @@ impl HashJoinState {
             }
             let slots = &x.plan.nodes[self.outer.id().index()].live_slots;
             let values = slots.iter().map(|slot| &x.frame[slot.index()]);
-            batches.spill_row(Side::Outer, known, self.outer_keys.iter().chain(values))?;
+            batches.spill_row(HashJoinSide::Outer, known, self.outer_keys.iter().chain(values))?;
             x.ctx.check_for_interrupts()?;
         };
         (self.has_outer_row, self.outer_has_match) = (true, false);
@@ -292,7 +296,7 @@ impl HashJoinState {
 }
 
 /// Whether the join only tests for the existence of an inner row with given keys, so that one row per key is enough.
-fn needs_only_keys(node: &HashJoin) -> bool {
+fn needs_one_row_per_key(node: &HashJoin) -> bool {
     matches!(node.join_type, JoinType::Semi | JoinType::Anti) && node.condition.is_none()
 }
 

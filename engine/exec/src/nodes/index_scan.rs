@@ -42,7 +42,7 @@ const PAGE_FETCH_GROWTH_FACTOR: usize = 6;
 const EXTRA_ENTRIES_FOR_LIMIT: usize = 12;
 /// The maximum size of the buffers for copied index entries and key ranges that a scan keeps allocated between
 /// executions.
-pub(super) const MAX_RETAINED_BYTES: usize = 2048;
+pub(super) const MAX_RETAINED_BUFFER_BYTES: usize = 2048;
 
 pub(crate) struct IndexScanState {
     id: NodeId,
@@ -227,8 +227,12 @@ impl IndexScanState {
                     visit_rows = 1;
                 }
             }
-            let fetched =
-                self.rows.fetch(heap, &tids[..visit_rows.min(tids.len())], snapshot, &mut self.buf)?;
+            let fetched = self.rows.fetch_same_block(
+                heap,
+                &tids[..visit_rows.min(tids.len())],
+                snapshot,
+                &mut self.buf,
+            )?;
             scan.advance_in_batch(fetched - 1);
             if fetched == self.page_fetch_limit {
                 self.page_fetch_limit = (fetched * PAGE_FETCH_GROWTH_FACTOR).min(self.max_page_fetch_limit);
@@ -325,7 +329,7 @@ impl Node for IndexScanState {
         self.ranges.reset();
         self.skip_filter.clear();
         self.table.iter().for_each(|table| table.last_row.set(None));
-        self.scan.iter_mut().for_each(|scan| scan.reset(MAX_RETAINED_BYTES));
+        self.scan.iter_mut().for_each(|scan| scan.reset(MAX_RETAINED_BUFFER_BYTES));
         self.index_only.iter_mut().for_each(IndexOnlyState::reset);
         self.gist_scan.is_none() && self.nearest_search.is_none()
     }

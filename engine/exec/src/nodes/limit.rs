@@ -34,7 +34,7 @@ impl LimitState {
     }
 
     fn start(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
-        let node = limit_plan(x, self.id);
+        let node = limit_plan_node(x, self.id);
         let offset = evaluate_row_count(
             x,
             node.offset.as_ref(),
@@ -59,7 +59,7 @@ impl LimitState {
 }
 
 /// Returns the plan of a Limit node.
-fn limit_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a Limit {
+fn limit_plan_node<'a>(x: &Exec<'a>, id: NodeId) -> &'a Limit {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Limit(node) => node,
         _ => unreachable!("the node is a limit"),
@@ -88,7 +88,7 @@ impl Node for LimitState {
         if self.phase == Phase::Start {
             self.start(x)?;
         }
-        let node = limit_plan(x, self.id);
+        let node = limit_plan_node(x, self.id);
         match self.phase {
             Phase::Running => {
                 if !self.child.next(x)? {

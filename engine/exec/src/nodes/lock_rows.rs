@@ -85,7 +85,9 @@ fn lock_table_row(
     };
     match result {
         TmResult::Ok if at == tid => Ok(LockOutcome::Unchanged),
-        TmResult::Ok => Ok(LockOutcome::NewerVersion(RecheckRow::from_version(lock.range, relid, at, &buf))),
+        TmResult::Ok => {
+            Ok(LockOutcome::NewerVersion(RecheckRow::from_version(lock.rt_index, relid, at, &buf)))
+        }
         TmResult::WouldBlock if lock.wait == Wait::Skip => Ok(LockOutcome::Skip),
         TmResult::WouldBlock => Err(PgError::new(
             code::LOCK_NOT_AVAILABLE,

@@ -85,7 +85,7 @@ impl MemoizeState {
 
     fn reserve_or_overflow(&mut self, x: &Exec<'_>, bytes: usize) -> PgResult<()> {
         let work = &x.ctx.storage.work_limits;
-        let held = self.reservation.get_or_insert_with(|| work.reserve());
+        let held = self.reservation.get_or_insert_with(|| work.new_reservation());
         if held.bytes() + bytes <= work.sort_bytes {
             self.counts.peak_kib = self.counts.peak_kib.max((held.bytes() + bytes).div_ceil(1024) as u64);
             return held.add(bytes);

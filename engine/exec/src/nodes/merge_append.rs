@@ -72,7 +72,7 @@ impl Node for MergeAppendState {
             let Some(row) = row else { continue };
             let best = first.and_then(|first| self.head_rows[first].as_ref());
             let before = match best {
-                Some(best) => compare(x, &node.keys, &row.keys, &best.keys)?.is_lt(),
+                Some(best) => compare_head_keys(x, &node.keys, &row.keys, &best.keys)?.is_lt(),
                 None => true,
             };
             if before {
@@ -92,7 +92,7 @@ impl Node for MergeAppendState {
     }
 }
 
-fn compare(x: &Exec<'_>, keys: &[SortKey], left: &[Datum], right: &[Datum]) -> PgResult<Ordering> {
+fn compare_head_keys(x: &Exec<'_>, keys: &[SortKey], left: &[Datum], right: &[Datum]) -> PgResult<Ordering> {
     for (key, (left, right)) in keys.iter().zip(left.iter().zip(right)) {
         let order = compare_key(x, key, left, right)?;
         if order.is_ne() {

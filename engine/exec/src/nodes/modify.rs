@@ -18,7 +18,7 @@ mod view;
 
 use crate::context::OpenIndex;
 use crate::exec::Exec;
-use crate::look_ahead::{LookAhead, runs_no_other_statement};
+use crate::look_ahead::{LookAhead, no_sql_sees_changes};
 use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
 use gin_batch::GinBatch;
@@ -35,7 +35,7 @@ pub use bulk_insert::{BulkInsert, RowSource};
 
 /// The maximum capacity of the tuple, index key and index payload buffers that a ModifyTable node may keep between
 /// executions.
-const MAX_RETAINED_BUFFER_BYTES: usize = 1024;
+const MAX_IDLE_BUFFER_BYTES: usize = 1024;
 
 pub(crate) struct ModifyTableState {
     id: NodeId,
@@ -89,7 +89,7 @@ pub(crate) struct TargetTable {
 
 impl TargetTable {
     fn open(x: &Exec<'_>, node: &ModifyTable) -> PgResult<Box<TargetTable>> {
-        let table = TableReader::open(x, node.range)?;
+        let table = TableReader::open(x, node.rt_index)?;
         let mut indexes = Vec::with_capacity(node.indexes.len());
         for index in &node.indexes {
             indexes.push(x.ctx.storage.open_for_insert(&index.index)?);
@@ -116,7 +116,7 @@ impl TargetTable {
     fn begin_run(&self, x: &Exec<'_>, node: &ModifyTable) {
         let heap = &self.table.table.heap;
         let storage = node.indexes.iter().map(|index| RelNode(index.index.file_number));
-        x.ctx.storage.txn.declare_write_target(heap.table_id(), storage.chain([heap.rel_node()]));
+        x.ctx.storage.txn.declare_files_to_write(heap.table_id(), storage.chain([heap.rel_node()]));
     }
 
     /// Ends a run of the statement, and returns whether the open table can be reused for the next run. A table with a
@@ -127,7 +127,7 @@ impl TargetTable {
         self.gin_batch = None;
         [&self.tuple_buf, &self.key_buf, &self.payload_buf]
             .iter()
-            .all(|buffer| buffer.capacity() <= MAX_RETAINED_BUFFER_BYTES)
+            .all(|buffer| buffer.capacity() <= MAX_IDLE_BUFFER_BYTES)
             && !self.indexes.iter().any(|index| matches!(index, OpenIndex::Vector(_)))
     }
 
@@ -311,7 +311,7 @@ impl ModifyTableState {
         }
         if node.write_info.relation.kind == 'f' {
             while self.next_source_row(x)? {
-                if foreign::change_row(x, node, node.operation)? && finish_row(x, node)? {
+                if foreign::change_foreign_row(x, node, node.operation)? && finish_row(x, node)? {
                     return Ok(true);
                 }
             }
@@ -327,7 +327,7 @@ impl ModifyTableState {
             && node.on_conflict.is_none()
             && let Some(batch) = GinBatch::for_target(node, &target)
             && !matches!(x.plan.nodes[node.child.index()].kind, NodeKind::Result { child: None, .. })
-            && runs_no_other_statement(x)?
+            && no_sql_sees_changes(x)?
         {
             target.gin_batch = Some(batch);
         }

@@ -1,7 +1,7 @@
 //! The NestedLoop node.
 
 use crate::exec::Exec;
-use crate::look_ahead::{LookAhead, add_first_scans, is_order_independent};
+use crate::look_ahead::{LookAhead, add_initial_index_searches, is_evaluation_order_independent};
 use crate::node::{Node, PlanState};
 use redoubt_access::IndexPrefetcher;
 use redoubt_error::PgResult;
@@ -26,7 +26,7 @@ impl NestedLoopState {
     pub(crate) fn new(id: NodeId, outer: PlanState, inner: PlanState) -> Self {
         NestedLoopState {
             id,
-            outer: LookAhead::new(outer, id, add_lookups),
+            outer: LookAhead::new(outer, id, add_inner_lookups),
             inner,
             has_outer_row: false,
             outer_has_match: false,
@@ -36,16 +36,16 @@ impl NestedLoopState {
     }
 }
 
-fn add_lookups(x: &mut Exec<'_>, id: NodeId, lookups: &mut IndexPrefetcher) -> PgResult<()> {
+fn add_inner_lookups(x: &mut Exec<'_>, id: NodeId, lookups: &mut IndexPrefetcher) -> PgResult<()> {
     let NodeKind::NestedLoop(node) = &x.plan.nodes[id.index()].kind else { unreachable!() };
-    add_first_scans(x, node.inner, lookups)
+    add_initial_index_searches(x, node.inner, lookups)
 }
 
 /// Whether an empty inner input will stay empty, and skipping the remaining outer rows has no observable effect.
 fn can_stop_on_empty_inner(x: &Exec<'_>, inner: NodeId) -> PgResult<bool> {
     Ok(matches!(x.plan.nodes[inner.index()].kind, NodeKind::Material(_))
         && x.plan.read_only
-        && is_order_independent(x)?)
+        && is_evaluation_order_independent(x)?)
 }
 
 impl Node for NestedLoopState {

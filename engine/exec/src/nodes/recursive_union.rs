@@ -76,7 +76,7 @@ impl Node for RecursiveUnionState {
                 return Ok(false);
             }
             let fresh = TupleStore::new(&x.ctx.storage.work_limits, node.columns.len());
-            x.work_tables[node.cte] = std::mem::replace(&mut self.next_work_table, fresh);
+            x.work_tables[node.cte_index] = std::mem::replace(&mut self.next_work_table, fresh);
             x.reset_dependents(&x.plan.nodes[self.id.index()].dependent_caches)?;
             if self.is_recursing {
                 let mut changed = SlotSet::new();

@@ -30,7 +30,7 @@ pub(crate) struct SetOperationState {
 /// A distinct row and its number of occurrences on each side.
 struct SetOpGroup {
     keys: Box<[Datum]>,
-    counts: [u64; 2],
+    counts_by_side: [u64; 2],
 }
 
 impl SetOperationState {
@@ -66,8 +66,8 @@ impl SetOperationState {
                 self.current_keys_and_side(x, node)
             }
         };
-        let mut group = SetOpGroup { keys, counts: [0, 0] };
-        group.counts[side] = 1;
+        let mut group = SetOpGroup { keys, counts_by_side: [0, 0] };
+        group.counts_by_side[side] = 1;
         while self.child.next(x)? {
             for (key, value) in node.keys.iter().zip(&group.keys) {
                 if !is_same_group_key(x, &key.equality, x.get(key.slot), value)? {
@@ -75,7 +75,7 @@ impl SetOperationState {
                     return Ok(Some(group));
                 }
             }
-            group.counts[usize::from(matches!(x.get(node.side_flag), Datum::Int4(1)))] += 1;
+            group.counts_by_side[usize::from(matches!(x.get(node.side_flag), Datum::Int4(1)))] += 1;
         }
         self.is_done = true;
         Ok(Some(group))
@@ -87,7 +87,7 @@ impl SetOperationState {
         while self.copies_left == 0 {
             self.current_group = self.next_group(x)?;
             let Some(group) = &self.current_group else { return Ok(false) };
-            self.copies_left = output_copies(node, group.counts);
+            self.copies_left = output_copy_count(node, group.counts_by_side);
         }
         self.copies_left -= 1;
         let group = self.current_group.as_ref().expect("it has copies");
@@ -103,7 +103,7 @@ impl SetOperationState {
         let node = set_operation_plan(x, self.id);
         let mut index: HashTable<(u64, u32)> = HashTable::new();
         let mut groups: Vec<SetOpGroup> = Vec::new();
-        let mut held = x.ctx.storage.work_limits.reserve();
+        let mut held = x.ctx.storage.work_limits.new_reservation();
         while self.child.next(x)? {
             let side = usize::from(matches!(x.get(node.side_flag), Datum::Int4(1)));
             let hash = hash_collated(x, node.keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
@@ -118,7 +118,7 @@ impl SetOperationState {
                     })
             });
             if let Some(&(_, group)) = found {
-                groups[group as usize].counts[side] += 1;
+                groups[group as usize].counts_by_side[side] += 1;
                 continue;
             }
             if let Some(error) = failure {
@@ -131,7 +131,7 @@ impl SetOperationState {
             index.insert_unique(hash, (hash, groups.len() as u32), |(hash, _)| *hash);
             let keys: Box<[Datum]> = node.keys.iter().map(|key| x.get(key.slot).clone()).collect();
             held.add(row_bytes(&keys) + size_of::<SetOpGroup>() + 2 * size_of::<(u64, u32)>())?;
-            groups.push(SetOpGroup { keys, counts: [1, 0] });
+            groups.push(SetOpGroup { keys, counts_by_side: [1, 0] });
         }
         Ok((groups, held))
     }
@@ -145,7 +145,7 @@ fn set_operation_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a SetOperationNode {
 }
 
 /// Returns how many copies of a row are output.
-fn output_copies(node: &SetOperationNode, [left, right]: [u64; 2]) -> u64 {
+fn output_copy_count(node: &SetOperationNode, [left, right]: [u64; 2]) -> u64 {
     match (node.op, node.all) {
         (SetOp::Intersect, true) => left.min(right),
         (SetOp::Intersect, false) => u64::from(left > 0 && right > 0),
@@ -162,15 +162,17 @@ impl Node for SetOperationState {
         }
         if self.groups.is_none() {
             let groups = self.build_hash_table(x)?;
-            self.copies_left = groups.0.first().map_or(0, |group| output_copies(node, group.counts));
+            self.copies_left =
+                groups.0.first().map_or(0, |group| output_copy_count(node, group.counts_by_side));
             (self.groups, self.next_group_index) = (Some(groups), 0);
         }
         let (groups, _) = self.groups.as_ref().expect("just counted");
         while self.next_group_index < groups.len() {
             if self.copies_left == 0 {
                 self.next_group_index += 1;
-                self.copies_left =
-                    groups.get(self.next_group_index).map_or(0, |group| output_copies(node, group.counts));
+                self.copies_left = groups
+                    .get(self.next_group_index)
+                    .map_or(0, |group| output_copy_count(node, group.counts_by_side));
                 continue;
             }
             self.copies_left -= 1;

@@ -37,11 +37,11 @@ impl SortState {
     #[inline(never)]
     fn sort(&mut self, x: &mut Exec<'_>) -> PgResult<ExternalSort<SortedRow>> {
         if self.slots.is_empty() {
-            self.slots = stored_slots(x, sort_plan(x, self.id).0, self.child.id());
+            self.slots = stored_slots(x, sort_keys_and_bound(x, self.id).0, self.child.id());
         }
         let slots = &self.slots;
-        let (keys, bound) = sort_plan(x, self.id);
-        let wanted = bound.as_ref().map_or(Ok(None), |bound| row_bound(x, bound))?.filter(|rows| *rows > 0);
+        let (keys, bound) = sort_keys_and_bound(x, self.id);
+        let wanted = bound.as_ref().map_or(Ok(None), |bound| rows_needed(x, bound))?.filter(|rows| *rows > 0);
         let work = &x.ctx.storage.work_limits;
         let mut sort = ExternalSort::new(work, work.sort_bytes);
         let mut top: Option<TopNHeap<SortedRow>> = None;
@@ -97,7 +97,7 @@ impl SortState {
     }
 }
 
-fn sort_plan<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<SortBound>) {
+fn sort_keys_and_bound<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<SortBound>) {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Sort { keys, bound, .. } => (keys, bound),
         _ => unreachable!("the node is a sort"),
@@ -113,7 +113,7 @@ fn is_volatile_key(x: &Exec<'_>, key: &SortKey) -> bool {
 }
 
 /// Returns the number of rows needed, if the sort is bounded.
-fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a SortBound) -> PgResult<Option<usize>> {
+fn rows_needed<'a>(x: &mut Exec<'a>, bound: &'a SortBound) -> PgResult<Option<usize>> {
     let mut number = |value: &'a redoubt_plan::program::CompiledValue| -> PgResult<Option<i64>> {
         Ok(match x.eval_value(value)? {
             Datum::Int8(count) => Some(*count),
@@ -168,7 +168,7 @@ impl Node for SortState {
         if self.sorter.is_none() {
             self.sorter = Some(self.sort(x)?);
         }
-        let (keys, _) = sort_plan(x, self.id);
+        let (keys, _) = sort_keys_and_bound(x, self.id);
         let sorted = self.sorter.as_mut().expect("just sorted");
         let Some(row) = sorted.next(&mut |a, b| compare_rows(x, keys, a, b))? else {
             if self.next_batch_row.is_none() {
@@ -189,7 +189,7 @@ impl Node for SortState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         // A bounded sort may have discarded rows that a new bound needs.
-        let (keys, bound) = sort_plan(x, self.id);
+        let (keys, bound) = sort_keys_and_bound(x, self.id);
         let is_passing = |key: &SortKey| {
             key.presorted || changed.contains(key.slot) || !changed.is_empty() && is_volatile_key(x, key)
         };

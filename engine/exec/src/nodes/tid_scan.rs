@@ -105,7 +105,7 @@ impl Node for TidScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::TidScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         if self.table.is_none() {
-            self.table = Some(TableReader::open(x, node.scan.range)?);
+            self.table = Some(TableReader::open(x, node.scan.rt_index)?);
         }
         if node.tids[0].1.is_range_bound() {
             return self.next_in_range(x, node);

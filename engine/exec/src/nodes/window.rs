@@ -116,7 +116,7 @@ impl WindowState {
             next_row: 0,
             previous_frame: (0, 0),
             aggregates: node.calls.iter().map(|_| None).collect(),
-            reservation: work.reserve(),
+            reservation: work.new_reservation(),
             ntile_states: vec![None; node.calls.len()],
             extension_results: vec![Vec::new(); node.calls.len()],
             run_condition_failed: false,
@@ -161,17 +161,17 @@ impl WindowState {
 
     /// Returns a row's frame. First reads the partition far enough to include all rows that the row's window functions
     /// need.
-    fn read_through_frame<'a>(
+    fn read_until_frame_complete<'a>(
         &mut self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
-        offsets: &(Datum, Datum),
+        frame_offsets: &(Datum, Datum),
         row: usize,
     ) -> PgResult<(usize, usize)> {
-        let node = window_plan(x, self.id);
+        let node = window_plan_node(x, self.id);
         let needs_frame = node.calls.iter().any(|call| functions::uses_frame(&call.function));
         loop {
-            let cx = functions::WindowContext { node, slots: &self.slots, offsets };
+            let cx = functions::WindowContext { node, slots: &self.slots, frame_offsets };
             let frame = if needs_frame { cx.frame_for_row(x, partition, row)? } else { (0, 0) };
             if partition.last_row_read.is_none()
                 || frame.1.max(cx.end_of_needed_rows(x, partition, row)?) < partition.len()
@@ -236,7 +236,7 @@ fn window_stored_slots(x: &Exec<'_>, node: &WindowAgg, child: NodeId) -> Vec<Slo
     slots
 }
 
-fn window_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a WindowAgg {
+fn window_plan_node<'a>(x: &Exec<'a>, id: NodeId) -> &'a WindowAgg {
     match &x.plan.nodes[id.index()].kind {
         NodeKind::Window(node) => node,
         _ => unreachable!("the node is a window node"),
@@ -245,7 +245,7 @@ fn window_plan<'a>(x: &Exec<'a>, id: NodeId) -> &'a WindowAgg {
 
 impl WindowState {
     fn next_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = window_plan(x, self.id);
+        let node = window_plan_node(x, self.id);
         self.compute_offsets(x, node)?;
         if self.partition.as_ref().is_none_or(|partition| partition.next_row >= partition.len())
             && !self.read_partition(x, node)?
@@ -257,8 +257,8 @@ impl WindowState {
         let offsets = self.frame_offsets.clone().expect("computed");
         let row = partition.next_row;
         partition.next_row += 1;
-        let frame = self.read_through_frame(x, &mut partition, &offsets, row)?;
-        let cx = functions::WindowContext { node, slots: &self.slots, offsets: &offsets };
+        let frame = self.read_until_frame_complete(x, &mut partition, &offsets, row)?;
+        let cx = functions::WindowContext { node, slots: &self.slots, frame_offsets: &offsets };
         let mut results = Vec::with_capacity(node.calls.len());
         for (at, call) in node.calls.iter().enumerate() {
             results.push(match &call.function {
@@ -294,7 +294,7 @@ impl WindowState {
 
 impl Node for WindowState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let node = window_plan(x, self.id);
+        let node = window_plan_node(x, self.id);
         while self.next_row(x)? {
             let (Some(condition), Some(partition)) = (&node.run_condition, &mut self.partition) else {
                 return Ok(true);

@@ -1,6 +1,6 @@
 //! Foreign key actions, applied to referencing rows when the referenced row is deleted or its key changes.
 
-use super::EventProcessor;
+use super::AfterEventProcessor;
 use crate::context::ExecContext;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, quote_identifier};
@@ -10,7 +10,7 @@ use redoubt_txn::{Isolation, Snapshot, Txn};
 use redoubt_version::Behavior;
 use std::sync::Arc;
 
-impl EventProcessor<'_> {
+impl AfterEventProcessor<'_> {
     /// Performs a foreign key's ON DELETE or ON UPDATE action.
     pub(super) fn apply_referential_action(
         &mut self,
@@ -77,7 +77,7 @@ impl EventProcessor<'_> {
             format!("SELECT 1 FROM {} x WHERE {}", referencing_table_sql(key), key.referencing_condition);
         if let Some(condition) = key.condition_by_referenced_key.as_ref().filter(|_| key.has_period) {
             // Other rows may now cover the part of the period that a referencing row needs.
-            let period = quoted_column(&key.definition.desc, key.columns[old.len() - 1]);
+            let period = quoted_column(&key.referencing_relation.desc, key.columns[old.len() - 1]);
             let needed = format!("({period} OPERATOR(pg_catalog.*) ${})", old.len());
             text += &format!(" AND ({}) IS NOT TRUE", period_covered_sql(key, &needed, condition));
         }
@@ -250,7 +250,9 @@ fn assignments_sql(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> S
     let parts: Vec<String> = columns
         .iter()
         .enumerate()
-        .map(|(at, attno)| format!("{} = {}", quoted_column(&key.definition.desc, *attno), value(at)))
+        .map(|(at, attno)| {
+            format!("{} = {}", quoted_column(&key.referencing_relation.desc, *attno), value(at))
+        })
         .collect();
     parts.join(", ")
 }

@@ -17,9 +17,9 @@ pub struct DeferredEvents {
     state: DeferredState,
     /// Whether a security-restricted operation is running as a table's owner. Deferring a trigger is then forbidden,
     /// because it would later run as the session's user.
-    is_restricted: bool,
+    is_security_restricted: bool,
     /// The number of open subtransactions.
-    depth: usize,
+    subtransaction_depth: usize,
     /// The states to restore on rollback to a savepoint, outermost subtransaction first. Each is saved before a
     /// subtransaction's first change to the deferred events or modes, together with the subtransaction's depth.
     savepoint_states: Vec<(usize, QueuePosition, DeferredState)>,
@@ -80,16 +80,16 @@ impl DeferredEvents {
         let DeferredEvents {
             queue,
             state: DeferredState { pending_by_source, modes },
-            is_restricted,
-            depth,
+            is_security_restricted,
+            subtransaction_depth,
             savepoint_states,
         } = self;
         queue.is_unused()
             && pending_by_source.is_empty()
             && modes.mode_for_all.is_none()
             && modes.mode_by_constraint.is_empty()
-            && !is_restricted
-            && *depth == 0
+            && !is_security_restricted
+            && *subtransaction_depth == 0
             && savepoint_states.is_empty()
     }
 
@@ -101,7 +101,7 @@ impl DeferredEvents {
     /// Forbids deferring events while a security-restricted operation runs, or allows it again. Returns the previous
     /// setting.
     pub fn set_restricted(&mut self, is_restricted: bool) -> bool {
-        std::mem::replace(&mut self.is_restricted, is_restricted)
+        std::mem::replace(&mut self.is_security_restricted, is_restricted)
     }
 
     /// Applies SET CONSTRAINTS to the given constraints, or to all if `None`.
@@ -129,7 +129,7 @@ impl DeferredEvents {
         else {
             return Ok(Some(event));
         };
-        if self.is_restricted {
+        if self.is_security_restricted {
             let message = "cannot fire deferred trigger within security-restricted operation";
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
@@ -186,30 +186,34 @@ impl DeferredEvents {
 
     /// Records the start of a subtransaction.
     pub fn begin_subtransaction(&mut self) {
-        self.depth += 1;
+        self.subtransaction_depth += 1;
     }
 
     /// Ends the innermost subtransaction. Unless it is `committed`, the events that it queued are discarded, and those
     /// that it processed become pending again.
     pub fn end_subtransaction(&mut self, committed: bool) {
         let saved = if self.is_savepoint_state_saved() { self.savepoint_states.pop() } else { None };
-        self.depth -= 1;
+        self.subtransaction_depth -= 1;
         let Some((_, end, state)) = saved else { return };
         if !committed {
             self.queue.truncate(end);
             self.state = state;
         } else if !self.is_savepoint_state_saved() {
-            self.savepoint_states.push((self.depth, end, state));
+            self.savepoint_states.push((self.subtransaction_depth, end, state));
         }
     }
 
     fn is_savepoint_state_saved(&self) -> bool {
-        self.savepoint_states.last().map_or(0, |(depth, ..)| *depth) == self.depth
+        self.savepoint_states.last().map_or(0, |(depth, ..)| *depth) == self.subtransaction_depth
     }
 
     fn save_savepoint_state(&mut self) {
         if !self.is_savepoint_state_saved() {
-            self.savepoint_states.push((self.depth, self.queue.end_position(), self.state.clone()));
+            self.savepoint_states.push((
+                self.subtransaction_depth,
+                self.queue.end_position(),
+                self.state.clone(),
+            ));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Rechecks of rows that a deferrable unique or exclusion constraint accepted provisionally, and the errors for
 //! violations.
 
-use super::EventProcessor;
+use super::AfterEventProcessor;
 use crate::context::ExecContext;
 use crate::exclusion::{find_conflicting_row, value_type};
 use crate::index_key::encode_key;
@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, io};
 use redoubt_plan::metadata::{IndexInfo, TableWriteInfo};
 
-impl EventProcessor<'_> {
+impl AfterEventProcessor<'_> {
     /// Checks that the row at `tid`, with these index column values, no longer conflicts with another row, or is itself
     /// dead. Waits for in-progress transactions that affect the outcome.
     pub(super) fn recheck_index_constraint(
@@ -67,7 +67,7 @@ impl EventProcessor<'_> {
         while let Some(conflicting) = find_conflicting_row(ctx, index, heap, values, tid, read)? {
             match conflicting.in_progress_xid {
                 Some(xid) => {
-                    let row = heap.row_wait_info(conflicting.tid, redoubt_txn::RowAction::Exclude);
+                    let row = heap.row_wait_info(conflicting.tid, redoubt_txn::RowAction::CheckExclusion);
                     ctx.storage.txn.with_row_wait(row, || ctx.storage.txn.wait_for_xid(xid))?;
                 }
                 None => return Err(exclusion_violation(ctx, rules, index, values, &conflicting.values)?),

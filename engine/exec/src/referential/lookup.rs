@@ -1,6 +1,6 @@
 //! Looks up a foreign key's value in the referenced table.
 
-use super::EventProcessor;
+use super::AfterEventProcessor;
 use super::actions::{column_types, referenced_types};
 use crate::context::OpenTable;
 use crate::index_key::{encode_column, encode_key, key_type};
@@ -13,7 +13,7 @@ use redoubt_txn::{Isolation, LockWait, RowLockMode};
 /// The initial capacity of a key buffer, enough for most keys.
 const INITIAL_KEY_CAPACITY: usize = 64;
 
-impl EventProcessor<'_> {
+impl AfterEventProcessor<'_> {
     /// Checks that the referenced table contains the key of the referencing row at `tid`. Does nothing if that row
     /// version is no longer visible.
     pub(super) fn check_referencing_row(
@@ -34,7 +34,7 @@ impl EventProcessor<'_> {
             return Err(foreign_key_violation(key)
                 .detail("MATCH FULL does not allow mixing of null and nonnull key values."));
         }
-        let text = self.key_text(key.table, &key.definition.desc, &key.columns, values)?;
+        let text = self.key_text(key.table, &key.referencing_relation.desc, &key.columns, values)?;
         Err(foreign_key_violation(key)
             .detail(format!("Key {text}is not present in table \"{}\".", key.referenced_name)))
     }
@@ -46,7 +46,7 @@ impl EventProcessor<'_> {
             Some(condition) => self.find_referenced_by_query(
                 key,
                 condition,
-                &column_types(&key.definition.desc, &key.columns),
+                &column_types(&key.referencing_relation.desc, &key.columns),
                 values,
             ),
             None => self.find_in_index(key, values),

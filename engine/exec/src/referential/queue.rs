@@ -44,7 +44,7 @@ struct SpilledEvents {
 
 /// The size of the header of an event's record in the file. The header holds an index into `event_contexts`, the row's
 /// two TIDs, and the numbers of old and new values.
-const HEADER_BYTES: usize = 20;
+const EVENT_HEADER_BYTES: usize = 20;
 /// The size of the length prefix that a stream puts before each record.
 const LENGTH_PREFIX_BYTES: u64 = 4;
 /// The value count that is stored for an event that has no old row, or no new row.
@@ -70,7 +70,7 @@ impl EventQueue {
         if let Some(spilled) = &mut self.spilled {
             return spilled.write_event(&event);
         }
-        let held = self.reservation.get_or_insert_with(|| work.reserve());
+        let held = self.reservation.get_or_insert_with(|| work.new_reservation());
         let bytes = event.bytes();
         self.events.push(event);
         held.add(bytes)?;
@@ -131,7 +131,7 @@ impl EventQueue {
         let freed: usize = self.events.drain(position as usize..).map(|event| event.bytes()).sum();
         if let Some(held) = &mut self.reservation {
             // Releasing memory must not fail, even if the session is over its limit.
-            held.set(held.bytes().saturating_sub(freed)).ok();
+            held.set_bytes(held.bytes().saturating_sub(freed)).ok();
         }
     }
 }
@@ -183,7 +183,7 @@ impl SpilledEvents {
         let Some(bytes) = self.cursor.0.next(&mut self.file, &self.stream, false)? else { return Ok(None) };
         self.cursor.1 += LENGTH_PREFIX_BYTES + bytes.len() as u64;
         let damaged = || PgError::new(code::DATA_CORRUPTED, "an event in a temporary file is damaged");
-        let (header, values) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(damaged)?;
+        let (header, values) = bytes.split_first_chunk::<EVENT_HEADER_BYTES>().ok_or_else(damaged)?;
         let [n0, n1, n2, n3, tids @ .., b0, b1, a0, a1] = *header;
         let subject = self.event_contexts.get(u32::from_le_bytes([n0, n1, n2, n3]) as usize);
         let ((source, user), write_info) = subject.ok_or_else(damaged)?.clone();

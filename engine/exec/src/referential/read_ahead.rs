@@ -2,7 +2,7 @@
 //! prefetched together.
 
 use super::queue::QueuePosition;
-use super::{EventProcessor, EventQueue, EventSource, RowEvent, find_trigger, foreign_key_for_trigger};
+use super::{AfterEventProcessor, EventQueue, EventSource, RowEvent, find_trigger, foreign_key_for_trigger};
 use crate::look_ahead::ignore_prefetch_error;
 use redoubt_access::IndexPrefetcher;
 use redoubt_buffer::{BufferPool, ColdReadCount, ReadAhead};
@@ -45,7 +45,7 @@ impl EventQueue {
     }
 }
 
-impl EventProcessor<'_> {
+impl AfterEventProcessor<'_> {
     /// Processes an event and, if it missed the buffer cache, prefetches pages for the following events. `position` is
     /// that of the next event in the statement's queue, or `None` if the event came from the transaction's deferred
     /// queue.

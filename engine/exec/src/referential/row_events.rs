@@ -71,7 +71,7 @@ pub(crate) fn record_row_change(x: &mut Exec<'_>, node: &ModifyTable, change: Ro
                 referencing_event_values(key, old.filter(|_| !unchecked), new)?
             }
             (Some(_), RowChangeKind::MovedAway(_)) if trigger.tgparentid != 0 => None,
-            (Some(key), _) => referenced_event_values(key, old, new)?,
+            (Some(key), _) => removed_key_values(key, old, new)?,
         };
         queue_trigger_event(x, &node.write_info, trigger, places, values)?;
     }
@@ -101,7 +101,7 @@ pub(crate) fn record_row_move(
         if trigger.fires_on(event) && x.ctx.storage.relations.is_trigger_enabled(trigger) {
             let new = x.event_rows(root, TriggerEvent::Insert)?.1.filter(|_| was_inserted);
             let Some(key) = foreign_key_for_trigger(&root.write_info, trigger) else { continue };
-            let values = referenced_event_values(key, old.as_deref(), new.as_deref())?;
+            let values = removed_key_values(key, old.as_deref(), new.as_deref())?;
             queue_trigger_event(x, &root.write_info, trigger, RowTids::NONE, values)?;
         }
     }
@@ -161,7 +161,7 @@ fn referencing_event_values(
     }
     // Values that are equal in their own type may differ in the referenced one.
     if let Some(old) = old
-        && are_columns_equal(&key.definition.desc, columns, old, new)
+        && are_columns_equal(&key.referencing_relation.desc, columns, old, new)
         && (key.referenced_condition.is_none() || are_binary_equal(columns, old, new)?)
     {
         return Ok(None);
@@ -171,7 +171,7 @@ fn referencing_event_values(
 
 /// Returns the key values for the event of a deleted or updated referenced row, if the row no longer has its old key.
 /// Returns `None` for an old key with a NULL, which cannot be referenced.
-fn referenced_event_values(
+fn removed_key_values(
     key: &ForeignKey,
     old: Option<&[Datum]>,
     new: Option<&[Datum]>,

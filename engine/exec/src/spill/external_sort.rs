@@ -62,7 +62,7 @@ struct RunMerge<T> {
     heads: Vec<RunHead<T>>,
     /// Whether the smallest item of the merge has already been returned, so that it must be replaced by the next item
     /// of its run before the next read.
-    needs_advance: bool,
+    is_top_returned: bool,
 }
 
 struct RunHead<T> {
@@ -76,7 +76,7 @@ impl<T: Sortable> ExternalSort<T> {
         ExternalSort {
             work_limits: work.clone(),
             limit_bytes,
-            reservation: work.reserve(),
+            reservation: work.new_reservation(),
             items: Vec::new(),
             format: T::Format::default(),
             file: None,
@@ -141,10 +141,10 @@ impl<T: Sortable> ExternalSort<T> {
             return Ok(self.items.get(self.next_item_index - 1));
         };
         let file = self.file.as_mut().expect("runs are in a file");
-        if merge.needs_advance {
+        if merge.is_top_returned {
             merge.advance_top_run(&self.format, file, &self.runs, false, compare)?;
         }
-        merge.needs_advance = true;
+        merge.is_top_returned = true;
         Ok(merge.heads.first().map(|head| &head.item))
     }
 
@@ -156,7 +156,7 @@ impl<T: Sortable> ExternalSort<T> {
         self.next_item_index = 0;
         if let Some(file) = &mut self.file {
             let merge = RunMerge::start(&self.format, file, &self.runs, false, compare)?;
-            self.reservation.set(self.runs.len() * 2 * BLOCK_BYTES)?;
+            self.reservation.set_bytes(self.runs.len() * 2 * BLOCK_BYTES)?;
             self.merge = Some(merge);
         }
         Ok(())
@@ -196,7 +196,7 @@ impl<T: Sortable> ExternalSort<T> {
         }
         run.flush_tail(file)?;
         self.runs.push(run);
-        self.reservation.set(0)
+        self.reservation.set_bytes(0)
     }
 
     /// Merges all runs, `fan_in` at a time.
@@ -239,7 +239,7 @@ impl<T: Sortable> RunMerge<T> {
         let mut merge = RunMerge {
             cursors: runs.iter().map(|_| StreamCursor::default()).collect(),
             heads: Vec::with_capacity(runs.len()),
-            needs_advance: false,
+            is_top_returned: false,
         };
         for (run, stream) in runs.iter().enumerate() {
             if let Some(bytes) = merge.cursors[run].next(file, stream, consume)? {
@@ -300,7 +300,7 @@ impl<T: Sortable> TopNHeap<T> {
                 top.push(sort, item, compare)?;
             }
         }
-        sort.reservation.set(top.heap.iter().map(|item| item.memory_bytes() + size_of::<T>()).sum())?;
+        sort.reservation.set_bytes(top.heap.iter().map(|item| item.memory_bytes() + size_of::<T>()).sum())?;
         Ok(top)
     }
 
@@ -321,7 +321,7 @@ impl<T: Sortable> TopNHeap<T> {
         }
         let grown =
             (sort.reservation.bytes() + item.memory_bytes()).saturating_sub(self.heap[0].memory_bytes());
-        sort.reservation.set(grown)?;
+        sort.reservation.set_bytes(grown)?;
         self.heap[0] = item;
         binary_heap::sift_down(&mut self.heap, &mut |a, b| Ok(compare(a, b)?.reverse()))
     }
@@ -436,7 +436,7 @@ mod tests {
     fn respects_the_temp_file_limit() {
         let directory = std::env::temp_dir().join(format!("redoubt-limit-{}", std::process::id()));
         let space = WorkSpace::new(directory.clone(), 1);
-        let work = WorkLimits { file_bytes: Some(100 << 10), ..WorkLimits::with_defaults(&space) };
+        let work = WorkLimits { temp_file_limit_bytes: Some(100 << 10), ..WorkLimits::with_defaults(&space) };
         let compare = &mut |a: &u64, b: &u64| Ok(a.cmp(b));
         let mut sort = ExternalSort::new(&work, 10_000);
         let error =

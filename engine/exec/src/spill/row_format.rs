@@ -109,18 +109,18 @@ impl RowFormat {
             Some(&TAG_TOAST_POINTER) => {
                 *bytes = &bytes[1..];
                 let [storage_number, stored_bytes, block] =
-                    [take(bytes)?, take(bytes)?, take(bytes)?].map(u32::from_le_bytes);
+                    [take_bytes(bytes)?, take_bytes(bytes)?, take_bytes(bytes)?].map(u32::from_le_bytes);
                 Ok(Datum::Toasted(ToastPointer {
                     storage_number,
                     stored_bytes,
                     block,
-                    slot: u16::from_le_bytes(take(bytes)?),
+                    slot: u16::from_le_bytes(take_bytes(bytes)?),
                 }))
             }
             Some(&TAG_RECORD) => {
                 *bytes = &bytes[1..];
-                let type_oid = u32::from_le_bytes(take(bytes)?);
-                let desc = u32::from_le_bytes(take(bytes)?) as usize;
+                let type_oid = u32::from_le_bytes(take_bytes(bytes)?);
+                let desc = u32::from_le_bytes(take_bytes(bytes)?) as usize;
                 let desc = self.descs.get(desc).ok_or_else(corrupt_row_error)?.clone();
                 let fields =
                     (0..desc.len()).map(|_| self.read_value(bytes)).collect::<PgResult<Box<[Datum]>>>()?;
@@ -128,12 +128,12 @@ impl RowFormat {
             }
             Some(&TAG_ARRAY) => {
                 *bytes = &bytes[1..];
-                let mut array = ArrayValue::empty(u32::from_le_bytes(take(bytes)?));
-                let [dims] = take(bytes)?;
+                let mut array = ArrayValue::empty(u32::from_le_bytes(take_bytes(bytes)?));
+                let [dims] = take_bytes(bytes)?;
                 let mut count = 1;
                 for _ in 0..dims {
-                    let len = i32::from_le_bytes(take(bytes)?);
-                    let lower_bound = i32::from_le_bytes(take(bytes)?);
+                    let len = i32::from_le_bytes(take_bytes(bytes)?);
+                    let lower_bound = i32::from_le_bytes(take_bytes(bytes)?);
                     count *= len.max(0) as usize;
                     array.dims.push(Dimension { len, lower_bound });
                 }
@@ -162,7 +162,7 @@ fn is_same_column(a: &Attribute, b: &Attribute) -> bool {
         && (a.type_oid, a.typmod, a.collation, a.dropped) == (b.type_oid, b.typmod, b.collation, b.dropped)
 }
 
-fn take<const N: usize>(bytes: &mut &[u8]) -> PgResult<[u8; N]> {
+fn take_bytes<const N: usize>(bytes: &mut &[u8]) -> PgResult<[u8; N]> {
     let (taken, rest) = bytes.split_first_chunk().ok_or_else(corrupt_row_error)?;
     *bytes = rest;
     Ok(*taken)

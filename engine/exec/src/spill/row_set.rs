@@ -24,7 +24,7 @@ impl RowSet {
         RowSet {
             index: HashTable::new(),
             rows: RowStore::new(width),
-            reservation: work.reserve(),
+            reservation: work.new_reservation(),
             spilled: None,
         }
     }
@@ -70,7 +70,7 @@ impl RowSet {
         self.rows.push_row(row);
         self.reservation.add(row_bytes(self.rows.row(number)) + 2 * size_of::<(u64, u32)>())?;
         self.index.insert_unique(hash, (hash, number as u32), |(hash, _)| *hash);
-        if self.reservation.bytes() as u64 > work.row_set_bytes {
+        if self.reservation.bytes() as u64 > work.row_set_limit_bytes {
             self.spilled =
                 Some(Box::new((HashFile::new(work, 1)?, TupleStore::new(work, self.rows.width()))));
         }

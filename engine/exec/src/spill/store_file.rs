@@ -26,7 +26,7 @@ pub(super) struct ResultFiles(Mutex<Vec<Weak<StoreFile>>>);
 impl StoreFile {
     /// Finds or creates the file for a store that starts to spill.
     pub(super) fn open(work: &WorkLimits, is_result: bool) -> PgResult<Arc<StoreFile>> {
-        let size_limits = [work.file_bytes, work.result_file_bytes];
+        let size_limits = [work.temp_file_limit_bytes, work.result_file_bytes];
         let new = |blocks| Arc::new(StoreFile { blocks: Mutex::new(blocks), size_limits });
         if !is_result {
             return BlockFile::new(work).map(new);

@@ -37,7 +37,7 @@ pub struct TupleStore {
     limit_bytes: usize,
     /// Whether the store holds a result that is read later, such as a cursor's rows, rather than a plan node's working
     /// rows.
-    is_result: bool,
+    holds_query_result: bool,
     spilled: Option<Box<SpilledRuns>>,
 }
 
@@ -91,7 +91,7 @@ impl TupleStore {
     pub fn new(work: &WorkLimits, width: usize) -> Self {
         TupleStore {
             width,
-            reservation: Some(work.reserve()),
+            reservation: Some(work.new_reservation()),
             limit_bytes: work.sort_bytes,
             ..TupleStore::default()
         }
@@ -130,7 +130,7 @@ impl TupleStore {
         self.values.extend(row);
         let held = self.reservation.get_or_insert_with(|| {
             (self.width, self.limit_bytes) = (self.values.len(), work.sort_bytes);
-            work.reserve()
+            work.new_reservation()
         });
         assert_eq!(self.values.len() - before, self.width);
         self.row_count += 1;
@@ -149,7 +149,7 @@ impl TupleStore {
     /// The same as [`TupleStore::push_row`].
     #[inline]
     pub fn push_result(&mut self, work: &WorkLimits, row: impl IntoIterator<Item = Datum>) -> PgResult<()> {
-        self.is_result = true;
+        self.holds_query_result = true;
         self.push_row(work, row)
     }
 
@@ -165,7 +165,7 @@ impl TupleStore {
     fn spill_to_file(&mut self, work: &WorkLimits) -> PgResult<()> {
         let spilled = match &mut self.spilled {
             Some(spilled) => spilled,
-            None => self.spilled.insert(Box::new(SpilledRuns::new(work, self.is_result)?)),
+            None => self.spilled.insert(Box::new(SpilledRuns::new(work, self.holds_query_result)?)),
         };
         let runs = spilled.runs.len();
         let written = spilled.write(
@@ -377,7 +377,8 @@ mod tests {
         }
 
         // The first store has used up the session's temporary file limit.
-        let limited = WorkLimits { file_bytes: Some(work.space.file_bytes() + (16 << 10)), ..work.clone() };
+        let limited =
+            WorkLimits { temp_file_limit_bytes: Some(work.space.file_bytes() + (16 << 10)), ..work.clone() };
         let mut second = TupleStore::default();
         let error = (0..).find_map(|number| second.push_row(&limited, make_row(number)).err()).unwrap();
         assert_eq!(error.code(), code::CONFIGURATION_LIMIT_EXCEEDED);
@@ -391,7 +392,7 @@ mod tests {
         assert_eq!((work.space.file_bytes(), work.space.account().used_bytes()), (0, 0));
 
         // If the session's memory limit is below `work_mem`, the store spills early instead of failing.
-        let scarce = WorkLimits { sort_bytes: 1 << 30, statement_bytes: 256 << 10, ..work };
+        let scarce = WorkLimits { sort_bytes: 1 << 30, statement_limit_bytes: 256 << 10, ..work };
         let mut third = TupleStore::default();
         (0..2000).for_each(|number| third.push_row(&scarce, make_row(number)).unwrap());
         assert_has_rows(&mut third, 2000);

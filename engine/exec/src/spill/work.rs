@@ -51,7 +51,7 @@ impl WorkSpace {
 
     /// Starts recording the removal of files of at least this size (`log_temp_files`). `None` turns recording off.
     pub fn track_removed_files(&self, min_bytes: Option<u64>) {
-        self.files.lock_removed_files().min_bytes = min_bytes;
+        self.files.lock_removed_files().min_logged_bytes = min_bytes;
     }
 
     /// Returns the names and sizes of the removed files recorded since the last call.
@@ -72,14 +72,14 @@ pub struct WorkLimits {
     /// The memory limit for a sort or tuple store: `work_mem`.
     pub sort_bytes: usize,
     /// The memory limit for a hash table: `work_mem` times `hash_mem_multiplier`.
-    pub hash_bytes: usize,
+    pub hash_limit_bytes: usize,
     /// The memory limit for the hash table of a subquery or recursive UNION. Beyond the limit the table spills, and
     /// each lookup reads a file.
-    pub row_set_bytes: u64,
+    pub row_set_limit_bytes: u64,
     /// The total memory limit for the session's statements.
-    pub statement_bytes: u64,
+    pub statement_limit_bytes: u64,
     /// The limit on the session's temporary files (`temp_file_limit`), if any.
-    pub file_bytes: Option<u64>,
+    pub temp_file_limit_bytes: Option<u64>,
     /// The size limit for the temporary files of stored results, such as a cursor's rows. If `None`, those files count
     /// against `file_bytes` instead.
     pub result_file_bytes: Option<u64>,
@@ -92,20 +92,20 @@ impl WorkLimits {
     pub fn with_defaults(space: &WorkSpace) -> WorkLimits {
         WorkLimits {
             sort_bytes: 4 << 20,
-            hash_bytes: 8 << 20,
-            row_set_bytes: 32 << 20,
-            statement_bytes: 1 << 30,
-            file_bytes: None,
+            hash_limit_bytes: 8 << 20,
+            row_set_limit_bytes: 32 << 20,
+            statement_limit_bytes: 1 << 30,
+            temp_file_limit_bytes: None,
             result_file_bytes: None,
             space: space.clone(),
         }
     }
 
     /// Creates an empty memory reservation.
-    pub(crate) fn reserve(&self) -> Reservation {
+    pub(crate) fn new_reservation(&self) -> Reservation {
         Reservation {
             account: self.space.account.clone(),
-            limit_bytes: self.statement_bytes,
+            limit_bytes: self.statement_limit_bytes,
             bytes: 0,
             reported_bytes: 0,
             is_spillable: false,
@@ -119,8 +119,8 @@ impl WorkLimits {
     /// Fails if the file cannot be created.
     pub fn make_file(&self, block_bytes: usize) -> PgResult<TempFile> {
         let files = &self.space.files;
-        let number = files.next_file_number.fetch_add(1, Ordering::Relaxed);
-        let path = files.directory.join(files.file_name(number));
+        let file_number = files.next_file_number.fetch_add(1, Ordering::Relaxed);
+        let path = files.directory.join(files.file_name(file_number));
         let open = || OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path);
         let opened = match open() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -133,9 +133,9 @@ impl WorkLimits {
             .map_err(|error| file_error(&error, "create"))?;
         Ok(TempFile {
             file: ScratchFile::new(file, block_bytes),
-            number,
+            file_number,
             bytes: 0,
-            limit_bytes: self.file_bytes,
+            limit_bytes: self.temp_file_limit_bytes,
             uses_result_limit: false,
             files: files.clone(),
         })
@@ -220,7 +220,7 @@ impl Reservation {
     ///
     /// # Errors
     /// The same as [`Reservation::add`].
-    pub(crate) fn set(&mut self, bytes: usize) -> PgResult<()> {
+    pub(crate) fn set_bytes(&mut self, bytes: usize) -> PgResult<()> {
         self.bytes = bytes;
         if self.bytes.abs_diff(self.reported_bytes) >= REPORT_STEP_BYTES {
             self.report_and_check_limit()
@@ -306,7 +306,7 @@ impl SessionTempFiles {
 /// Removed files that the session has not logged yet.
 #[derive(Debug, Default)]
 struct RemovedFiles {
-    min_bytes: Option<u64>,
+    min_logged_bytes: Option<u64>,
     /// The file number and size of each removed file that has not been logged yet.
     unlogged_files: Vec<(u64, u64)>,
 }
@@ -315,7 +315,7 @@ struct RemovedFiles {
 #[derive(Debug)]
 pub struct TempFile {
     file: ScratchFile,
-    number: u64,
+    file_number: u64,
     bytes: u64,
     limit_bytes: Option<u64>,
     uses_result_limit: bool,
@@ -375,8 +375,8 @@ impl Drop for TempFile {
     fn drop(&mut self) {
         self.usage_counter().fetch_sub(self.bytes, Ordering::Relaxed);
         let mut removed = self.files.lock_removed_files();
-        if removed.min_bytes.is_some_and(|least| self.bytes >= least) {
-            removed.unlogged_files.push((self.number, self.bytes));
+        if removed.min_logged_bytes.is_some_and(|least| self.bytes >= least) {
+            removed.unlogged_files.push((self.file_number, self.bytes));
         }
     }
 }

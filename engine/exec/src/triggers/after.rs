@@ -3,13 +3,13 @@
 use super::{
     RowTids, StatementEventState, TableTriggerState, TransitionTables, TriggerFiring, trigger_matches,
 };
-use crate::referential::EventProcessor;
+use crate::referential::AfterEventProcessor;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::metadata::{PgTrigger, TriggerEvent, TriggerTiming};
 use std::sync::Arc;
 
-impl EventProcessor<'_> {
+impl AfterEventProcessor<'_> {
     /// Returns the state of an event (such as INSERT) on a table named in the statement, if its transition tables still
     /// accept rows.
     fn find_open_event_state(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut StatementEventState> {

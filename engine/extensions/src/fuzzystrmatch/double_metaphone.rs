@@ -12,14 +12,14 @@ type Sound = (&'static str, &'static str, usize);
 /// Returns the primary and the alternate Double Metaphone code of `text`.
 pub(super) fn double_metaphone_codes(text: &str) -> (String, String) {
     let word = [text.to_ascii_uppercase().as_bytes(), PADDING].concat();
-    let is_slavic = text.contains(['W', 'w', 'K', 'k']) || word.windows(2).any(|pair| pair == b"CZ");
-    let mut place = WordCursor { word: &word, at: 0, is_slavic };
+    let is_slavo_germanic = text.contains(['W', 'w', 'K', 'k']) || word.windows(2).any(|pair| pair == b"CZ");
+    let mut place = WordCursor { word: &word, position: 0, is_slavo_germanic };
     let (mut primary, mut alternate) = (String::new(), String::new());
-    while place.at < text.len() && primary.len().min(alternate.len()) < CODE_LENGTH {
+    while place.position < text.len() && primary.len().min(alternate.len()) < CODE_LENGTH {
         let (first, second, letters) = place.encode_letter();
         primary += first;
         alternate += second;
-        place.at += letters;
+        place.position += letters;
     }
     primary.truncate(CODE_LENGTH);
     alternate.truncate(CODE_LENGTH);
@@ -29,9 +29,9 @@ pub(super) fn double_metaphone_codes(text: &str) -> (String, String) {
 /// A position in the word being encoded. Its methods take patterns that list alternative spellings, separated by `|`.
 struct WordCursor<'a> {
     word: &'a [u8],
-    at: usize,
+    position: usize,
     /// Whether the word looks Slavic or Germanic.
-    is_slavic: bool,
+    is_slavo_germanic: bool,
 }
 
 fn same_sound(sound: &'static str, letters: usize) -> Sound {
@@ -45,7 +45,7 @@ impl WordCursor<'_> {
     }
 
     fn matches_at_offset(&self, offset: isize, pattern: &str) -> bool {
-        self.matches_at(self.at.checked_add_signed(offset), pattern)
+        self.matches_at(self.position.checked_add_signed(offset), pattern)
     }
 
     fn matches_here(&self, pattern: &str) -> bool {
@@ -53,12 +53,12 @@ impl WordCursor<'_> {
     }
 
     fn matches_at_word_start(&self, pattern: &str) -> bool {
-        self.at == 0 && self.matches_here(pattern)
+        self.position == 0 && self.matches_here(pattern)
     }
 
     /// Returns the number of letters left in the word, including the current one.
     fn remaining_letters(&self) -> usize {
-        self.word.len() - PADDING.len() - self.at
+        self.word.len() - PADDING.len() - self.position
     }
 
     fn is_germanic(&self) -> bool {
@@ -71,7 +71,7 @@ impl WordCursor<'_> {
     }
 
     fn encode_letter(&self) -> Sound {
-        match self.word[self.at] {
+        match self.word[self.position] {
             _ if self.matches_at_word_start("GN|KN|PN|WR|PS") => same_sound("", 1),
             _ if self.matches_at_word_start(VOWELS) => same_sound("A", 1),
             b'B' => same_sound("P", self.letters_to_consume("B")),
@@ -83,7 +83,7 @@ impl WordCursor<'_> {
             b'F' => same_sound("F", self.letters_to_consume("F")),
             b'G' if self.matches_here("GH") => self.encode_gh(),
             b'G' => self.encode_g(),
-            b'H' if (self.at == 0 || self.matches_at_offset(-1, VOWELS))
+            b'H' if (self.position == 0 || self.matches_at_offset(-1, VOWELS))
                 && self.matches_at_offset(1, VOWELS) =>
             {
                 same_sound("H", 2)
@@ -108,7 +108,7 @@ impl WordCursor<'_> {
             b'T' => self.encode_t(),
             b'V' => same_sound("F", self.letters_to_consume("V")),
             b'W' => self.encode_w(),
-            b'X' if self.at == 0 => same_sound("S", 1),
+            b'X' if self.position == 0 => same_sound("S", 1),
             b'X' if self.remaining_letters() == 1 && self.matches_at_offset(-2, "AU|OU") => same_sound("", 1),
             b'X' => same_sound("KS", self.letters_to_consume("C|X")),
             b'Z' => self.encode_z(),
@@ -121,9 +121,9 @@ impl WordCursor<'_> {
 
     fn is_spanish_ll(&self) -> bool {
         let ends_in = |endings: &str| {
-            endings
-                .split('|')
-                .any(|ending| self.word[..self.at + self.remaining_letters()].ends_with(ending.as_bytes()))
+            endings.split('|').any(|ending| {
+                self.word[..self.position + self.remaining_letters()].ends_with(ending.as_bytes())
+            })
         };
         self.remaining_letters() == 3 && self.matches_at_offset(-1, "ILLO|ILLA|ALLE")
             || self.matches_at_offset(-1, "ALLE") && ends_in("A|O|AS|OS")
@@ -131,22 +131,22 @@ impl WordCursor<'_> {
 
     fn is_french_r(&self) -> bool {
         self.remaining_letters() == 1
-            && !self.is_slavic
+            && !self.is_slavo_germanic
             && self.matches_at_offset(-2, "IE")
             && !self.matches_at_offset(-4, "MA|ME")
     }
 
     fn encode_ch(&self) -> Sound {
-        let is_german = self.at > 1
+        let is_german = self.position > 1
             && self.matches_at_offset(-1, "A")
             && !self.matches_at_offset(-2, VOWELS)
             && (!self.matches_here("CHE|CHI") || self.matches_at_offset(-2, "BACHER|MACHER"));
         let is_greek = self.matches_at_word_start("CHARAC|CHARIS|CHOR|CHYM|CHEM")
             && !self.matches_here("CHORE")
             || self.matches_at_offset(-2, "ORCHES|ARCHIT|ORCHID");
-        let closes_syllable = (self.at == 0 || self.matches_at_offset(-1, "A|E|O|U"))
+        let closes_syllable = (self.position == 0 || self.matches_at_offset(-1, "A|E|O|U"))
             && self.matches_at_offset(2, "B|F|H|L|M|N|R|V|W| ");
-        match self.at {
+        match self.position {
             _ if is_german || self.matches_here("CHIA") => same_sound("K", 2),
             1.. if self.matches_here("CHAE") => ("K", "X", 2),
             _ if is_greek || closes_syllable || self.is_germanic() || self.matches_here("CHS|CHT") => {
@@ -159,11 +159,11 @@ impl WordCursor<'_> {
     }
 
     fn encode_c(&self) -> Sound {
-        let is_double = self.matches_here("CC") && !(self.at == 1 && self.matches_at_offset(-1, "M"));
+        let is_double = self.matches_here("CC") && !(self.position == 1 && self.matches_at_offset(-1, "M"));
         let is_soft_double = is_double && self.matches_here("CCE|CCH|CCI") && !self.matches_here("CCHU");
-        let is_ks =
-            self.at == 1 && self.matches_at_offset(-1, "A") || self.matches_at_offset(-1, "UCCEE|UCCES");
-        match self.word[self.at + 1] {
+        let is_ks = self.position == 1 && self.matches_at_offset(-1, "A")
+            || self.matches_at_offset(-1, "UCCEE|UCCES");
+        match self.word[self.position + 1] {
             b'A' if self.matches_at_word_start("CAESAR") => same_sound("S", 2),
             b'Z' if !self.matches_at_offset(-2, "WI") => ("S", "X", 2),
             b'C' if self.matches_here("CCIA") => same_sound("X", 3),
@@ -177,7 +177,7 @@ impl WordCursor<'_> {
     }
 
     fn encode_gh(&self) -> Sound {
-        let sound = match self.at {
+        let sound = match self.position {
             0 if self.matches_here("GHI") => "J",
             _ if !self.matches_at_offset(-1, VOWELS) => "K",
             _ if self.matches_at_offset(-2, "B|D|H")
@@ -199,12 +199,12 @@ impl WordCursor<'_> {
                 && !self.matches_at(Some(0), "DANGER|MANGER|RANGER")
                 && !self.matches_at_offset(-1, "E|I|OGY|RGY");
         let is_soft = self.matches_here("GE|GI|GY") || self.matches_at_offset(-1, "AGGI|OGGI");
-        match self.word[self.at + 1] {
-            b'N' if self.is_slavic => same_sound("KN", 2),
-            b'N' if self.at == 1 && self.matches_at_offset(-1, VOWELS) => ("KN", "N", 2),
+        match self.word[self.position + 1] {
+            b'N' if self.is_slavo_germanic => same_sound("KN", 2),
+            b'N' if self.position == 1 && self.matches_at_offset(-1, VOWELS) => ("KN", "N", 2),
             b'N' if self.matches_here("GNEY") => same_sound("KN", 2),
             b'N' => ("N", "KN", 2),
-            b'L' if self.matches_here("GLI") && !self.is_slavic => ("KL", "L", 2),
+            b'L' if self.matches_here("GLI") && !self.is_slavo_germanic => ("KL", "L", 2),
             _ if may_be_hard => ("K", "J", 2),
             _ if !is_soft => same_sound("K", self.letters_to_consume("G")),
             _ if self.is_germanic() || self.matches_here("GET") => same_sound("K", 2),
@@ -215,13 +215,16 @@ impl WordCursor<'_> {
 
     fn encode_j(&self) -> Sound {
         let letters = self.letters_to_consume("J");
-        match self.at {
+        match self.position {
             _ if self.matches_at_word_start("JOSE ") || self.matches_at(Some(0), "SAN ") => {
                 same_sound("H", 1)
             }
             _ if self.matches_here("JOSE") => ("J", "H", 1),
             0 => ("J", "A", letters),
-            _ if self.matches_at_offset(-1, VOWELS) && !self.is_slavic && self.matches_here("JA|JO") => {
+            _ if self.matches_at_offset(-1, VOWELS)
+                && !self.is_slavo_germanic
+                && self.matches_here("JA|JO") =>
+            {
                 ("J", "H", 1)
             }
             _ if self.remaining_letters() == 1 => ("J", "", 1),
@@ -233,12 +236,12 @@ impl WordCursor<'_> {
     }
 
     fn encode_s(&self) -> Sound {
-        match self.word[self.at + 1] {
+        match self.word[self.position + 1] {
             b'L' if self.matches_at_offset(-1, "I|Y") => same_sound("", 1),
             b'U' if self.matches_at_word_start("SUGAR") => ("X", "S", 1),
             b'H' => same_sound(if self.matches_here("SHEIM|SHOEK|SHOLM|SHOLZ") { "S" } else { "X" }, 2),
-            b'I' if self.matches_here("SIA|SIO") => ("S", if self.is_slavic { "S" } else { "X" }, 3),
-            b'L' | b'M' | b'N' | b'W' if self.at == 0 => ("S", "X", 1),
+            b'I' if self.matches_here("SIA|SIO") => ("S", if self.is_slavo_germanic { "S" } else { "X" }, 3),
+            b'L' | b'M' | b'N' | b'W' if self.position == 0 => ("S", "X", 1),
             b'Z' => ("S", "X", 2),
             b'C' if self.matches_here("SCHEN|SCHER") => ("X", "SK", 3),
             b'C' if self.matches_here("SCHED|SCHEM|SCHOO|SCHUY") => same_sound("SK", 3),
@@ -269,7 +272,7 @@ impl WordCursor<'_> {
         let may_be_f = self.remaining_letters() == 1 && self.matches_at_offset(-1, VOWELS)
             || self.matches_at_offset(-1, "EWSKI|EWSKY|OWSKI|OWSKY")
             || self.matches_at(Some(0), "SCH");
-        match self.at {
+        match self.position {
             _ if self.matches_here("WR") => same_sound("R", 2),
             0 if self.matches_here("WICZ|WITZ") => ("ATS", "FFX", 4),
             0 if self.matches_at_offset(1, VOWELS) => ("A", "F", 1),
@@ -282,7 +285,7 @@ impl WordCursor<'_> {
 
     fn encode_z(&self) -> Sound {
         let may_be_ts = self.matches_here("ZZA|ZZI|ZZO")
-            || self.is_slavic && self.at > 0 && !self.matches_at_offset(-1, "T");
+            || self.is_slavo_germanic && self.position > 0 && !self.matches_at_offset(-1, "T");
         if self.matches_here("ZH") {
             same_sound("J", 2)
         } else {

@@ -3,17 +3,17 @@
 use crate::calls::invalid_parameter_error;
 use redoubt_error::{PgError, PgResult, code};
 
-const MAX_BYTES: usize = 255;
+const MAX_TEXT_BYTES: usize = 255;
 
 pub(super) fn metaphone(text: &str, len: i32) -> PgResult<String> {
     let len = usize::try_from(len).unwrap_or(0);
     if text.is_empty() {
         return Ok(String::new());
     }
-    if text.len().max(len) > MAX_BYTES {
-        let what = if text.len() > MAX_BYTES { "argument" } else { "output" };
+    if text.len().max(len) > MAX_TEXT_BYTES {
+        let what = if text.len() > MAX_TEXT_BYTES { "argument" } else { "output" };
         return Err(invalid_parameter_error(format!(
-            "{what} exceeds the maximum length of {MAX_BYTES} bytes"
+            "{what} exceeds the maximum length of {MAX_TEXT_BYTES} bytes"
         )));
     }
     if len == 0 {

@@ -118,7 +118,7 @@ impl<'a> Installer<'a> {
             proparallel: 's',
             pronargs: inputs.len() as i16,
             pronargdefaults: defaults.len() as i16,
-            prorettype: self.type_oid(&function.result)?,
+            prorettype: self.type_oid(&function.result_type)?,
             proargtypes: inputs,
             proallargtypes: has_outputs.then_some(all_types),
             proargmodes: has_outputs.then(|| all().map(mode).collect()),

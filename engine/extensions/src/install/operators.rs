@@ -11,7 +11,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, types};
 
 /// The OID of the B-tree operator family that distances are sorted by.
-const FLOAT_OPS: Oid = 1970;
+const FLOAT_OPS_FAMILY: Oid = 1970;
 
 impl Installer<'_> {
     pub(super) fn create_operator(&self, operator: &Operator, function: &PgProc) -> PgResult<()> {
@@ -119,7 +119,7 @@ impl Installer<'_> {
             let (amoplefttype, amoprighttype) = (self.type_oid(left)?, self.type_oid(right)?);
             let (amopopr, result) = self.find_operator(name, amoplefttype, amoprighttype)?;
             let (amoppurpose, amopsortfamily) =
-                if result == types::BOOL { ('s', 0) } else { ('o', FLOAT_OPS) };
+                if result == types::BOOL { ('s', 0) } else { ('o', FLOAT_OPS_FAMILY) };
             let normal = &[ObjectAddress::new(class::OPERATOR, amopopr)];
             self.create_object(&ObjectDependencies { normal, ..part }, |oid| PgAmop {
                 oid,

@@ -47,7 +47,9 @@ fn find_matching_function<'d>(function: &Function, other: &'d ExtensionDefinitio
     let types =
         |function: &Function| Vec::from_iter(function.arguments.iter().map(|one| one.type_name.clone()));
     other.functions.iter().find(|other| {
-        other.name == function.name && other.result == function.result && types(other) == types(function)
+        other.name == function.name
+            && other.result_type == function.result_type
+            && types(other) == types(function)
     })
 }
 
@@ -96,7 +98,7 @@ impl Installer<'_> {
     }
 
     fn is_member(&self, object: ObjectAddress) -> PgResult<bool> {
-        Ok(self.ddl.owning_extension(object)? == Some(self.address.object))
+        Ok(self.ddl.owning_extension(object)? == Some(self.extension_address.object))
     }
 
     fn drop_function(&self, function: &Function) -> PgResult<()> {
@@ -108,7 +110,7 @@ impl Installer<'_> {
         let own = self.find_member_function(function)?.map(|oid| ObjectAddress::new(class::PROC, oid));
         for object in view.map(|view| ObjectAddress::relation(view.oid)).into_iter().chain(own) {
             if self.is_member(object)? {
-                self.ddl.remove_from_extension(self.address.object, object)?;
+                self.ddl.remove_from_extension(self.extension_address.object, object)?;
                 self.ddl.drop_objects(&[object], DeletionBehavior::Restrict)?;
             }
         }
@@ -117,7 +119,7 @@ impl Installer<'_> {
 
     fn add_missing_objects(&mut self) -> PgResult<bool> {
         let (definition, mut added) = (self.definition, Vec::new());
-        let members = self.ddl.find_dependents(self.address)?;
+        let members = self.ddl.find_dependents(self.extension_address)?;
         let functions = members.iter().filter(|member| member.classid == class::PROC);
         let present: Vec<PgProc> = functions
             .map(|member| self.ddl.catalog_view().row_by_oid(member.objid))

@@ -11,10 +11,10 @@ use std::fmt::{self, Display};
 
 pub(super) type TextQuery<'a> = BooleanQuery<Word<'a>>;
 
-pub(super) struct Lquery<'a>(pub Vec<Level<'a>>);
+pub(super) struct Lquery<'a>(pub Vec<LqueryLevel<'a>>);
 
 /// One dot-separated item of an `lquery`, which matches a run of consecutive labels.
-pub(super) struct Level<'a> {
+pub(super) struct LqueryLevel<'a> {
     negated: bool,
     /// The alternative labels. Empty for `*`.
     words: Vec<Word<'a>>,
@@ -93,7 +93,7 @@ impl<'a> Scanner<'a> {
         Ok(Word { label: self.parse_label()?, modifiers: self.take_while(|c| "%@*".contains(c)) })
     }
 
-    fn parse_level(&mut self) -> PgResult<Level<'a>> {
+    fn parse_level(&mut self) -> PgResult<LqueryLevel<'a>> {
         let negated = self.eat('!');
         if negated && (self.rest.is_empty() || self.rest.starts_with('.')) {
             let message = format!("lquery syntax error at character {}", self.position());
@@ -101,7 +101,11 @@ impl<'a> Scanner<'a> {
         }
         let words =
             if !negated && self.eat('*') { Vec::new() } else { self.parse_separated('|', Self::parse_word)? };
-        Ok(Level { negated, words, quantifier: self.eat('{').then(|| self.parse_quantifier()).transpose()? })
+        Ok(LqueryLevel {
+            negated,
+            words,
+            quantifier: self.eat('{').then(|| self.parse_quantifier()).transpose()?,
+        })
     }
 
     fn parse_quantifier(&mut self) -> PgResult<(usize, usize)> {
@@ -183,7 +187,7 @@ impl<'a> Lquery<'a> {
     }
 }
 
-impl<'a> Level<'a> {
+impl<'a> LqueryLevel<'a> {
     /// Returns the label if this level matches exactly one literal label.
     pub(super) fn exact_label(&self) -> Option<&'a str> {
         match &self.words[..] {
@@ -224,7 +228,7 @@ impl Display for Word<'_> {
     }
 }
 
-impl Display for Level<'_> {
+impl Display for LqueryLevel<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = Vec::from_iter(self.words.iter().map(Word::to_string)).join("|");
         write!(f, "{}{}", if self.negated { "!" } else { "" }, if words.is_empty() { "*" } else { &words })?;
@@ -241,6 +245,6 @@ impl Display for Level<'_> {
 
 impl Display for Lquery<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&Vec::from_iter(self.0.iter().map(Level::to_string)).join("."))
+        f.write_str(&Vec::from_iter(self.0.iter().map(LqueryLevel::to_string)).join("."))
     }
 }

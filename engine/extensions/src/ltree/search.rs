@@ -1,6 +1,6 @@
 //! The search operators on `ltree` and `ltree[]`, and their GiST operator classes.
 
-use super::pattern::{Level, Lquery, TextQuery};
+use super::pattern::{Lquery, LqueryLevel, TextQuery};
 use super::{Path, sort_key, value_text};
 use crate::calls::{non_null_elements, push_checked, scalar};
 use crate::definition::{COMPARISON_OPERATORS, ExtensionDefinition};
@@ -149,31 +149,31 @@ pub(super) fn elements_or_scalar(value: &Datum) -> PgResult<&[Datum]> {
 }
 
 /// A condition that a path is tested against.
-enum Query<'a> {
+enum LtreeQuery<'a> {
     AncestorOf(Path<'a>),
     DescendantOf(Path<'a>),
-    Words(TextQuery<'a>),
-    Pattern(Lquery<'a>),
+    Ltxtquery(TextQuery<'a>),
+    Lquery(Lquery<'a>),
 }
 
-impl<'a> Query<'a> {
+impl<'a> LtreeQuery<'a> {
     fn parse(test: i16, query: &'a Datum) -> PgResult<Self> {
         match test {
-            ANCESTOR_STRATEGY => Path::from_datum(query).map(Query::AncestorOf),
-            DESCENDANT_STRATEGY => Path::from_datum(query).map(Query::DescendantOf),
-            LTXTQUERY_STRATEGY => TextQuery::from_datum(query).map(Query::Words),
-            _ => Lquery::from_datum(query).map(Query::Pattern),
+            ANCESTOR_STRATEGY => Path::from_datum(query).map(LtreeQuery::AncestorOf),
+            DESCENDANT_STRATEGY => Path::from_datum(query).map(LtreeQuery::DescendantOf),
+            LTXTQUERY_STRATEGY => TextQuery::from_datum(query).map(LtreeQuery::Ltxtquery),
+            _ => Lquery::from_datum(query).map(LtreeQuery::Lquery),
         }
     }
 
     fn matches(&self, path: &Path) -> PgResult<bool> {
         match self {
-            Query::AncestorOf(other) => Ok(other.0.starts_with(&path.0)),
-            Query::DescendantOf(other) => Ok(path.0.starts_with(&other.0)),
-            Query::Words(words) => words.evaluate(|word| {
+            LtreeQuery::AncestorOf(other) => Ok(other.0.starts_with(&path.0)),
+            LtreeQuery::DescendantOf(other) => Ok(path.0.starts_with(&other.0)),
+            LtreeQuery::Ltxtquery(words) => words.evaluate(|word| {
                 interrupts::check().map(|()| path.0.iter().any(|label| word.matches(label)))
             }),
-            Query::Pattern(pattern) => pattern.matches(path),
+            LtreeQuery::Lquery(pattern) => pattern.matches(path),
         }
     }
 }
@@ -182,14 +182,14 @@ impl<'a> Query<'a> {
 /// parsed only once.
 fn first_match<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Option<&'a Datum>> {
     let (mut unread, paths, mut read) =
-        (elements_or_scalar(queries)?.iter(), elements_or_scalar(paths)?, Vec::<Query>::new());
+        (elements_or_scalar(queries)?.iter(), elements_or_scalar(paths)?, Vec::<LtreeQuery>::new());
     for value in paths {
         let path = Path::from_datum(value)?;
         if interrupts::any(&read, |query| query.matches(&path))? {
             return Ok(Some(value));
         }
         for query in unread.by_ref() {
-            let query = Query::parse(test, query)?;
+            let query = LtreeQuery::parse(test, query)?;
             if query.matches(&path)? {
                 return Ok(Some(value));
             }
@@ -208,7 +208,7 @@ fn index_search_key(query: &Datum, strategy: i16) -> PgResult<(SearchKind, Vec<u
         DESCENDANT_STRATEGY => (SearchKind::StartingWith, sort_key(value_text(query)?)),
         _ => {
             let leading: Vec<&str> =
-                Lquery::from_datum(query)?.0.iter().map_while(Level::exact_label).collect();
+                Lquery::from_datum(query)?.0.iter().map_while(LqueryLevel::exact_label).collect();
             (SearchKind::StartingWith, sort_key(&leading.join(".")))
         }
     })
@@ -225,7 +225,12 @@ fn value_terms(paths: &Datum) -> PgResult<Vec<Term>> {
 fn query_condition(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<TermCondition> {
     let of_pattern = |pattern| {
         Ok(TermCondition::all(
-            Lquery::from_datum(pattern)?.0.iter().filter_map(Level::exact_label).map(Term::from).collect(),
+            Lquery::from_datum(pattern)?
+                .0
+                .iter()
+                .filter_map(LqueryLevel::exact_label)
+                .map(Term::from)
+                .collect(),
         ))
     };
     Ok(match strategy {

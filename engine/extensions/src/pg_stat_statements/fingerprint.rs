@@ -37,9 +37,9 @@ impl<'a> Fingerprint<'a> {
         let mut tokens = Tokens::new(text, ranges);
         let is_utility = !tokens.is_any_word(0, &PLANNABLE_START_KEYWORDS);
         if is_utility {
-            tokens.mark_utility();
+            tokens.mark_utility_constants();
         } else {
-            tokens.mark_query(0);
+            tokens.mark_query_constants(0);
         }
         let query_id = i64::from_le_bytes(*Sha256::digest(hash_input(&tokens, text.len())).first_chunk()?);
         Some(Fingerprint { query_id, is_utility, text, text_range: start..end, tokens })
@@ -47,7 +47,7 @@ impl<'a> Fingerprint<'a> {
 
     /// Returns the statement's text with its constants replaced by parameters.
     pub(super) fn normalized_text(mut self) -> String {
-        self.tokens.keep_repeated_keys();
+        self.tokens.keep_constants_in_repeated_keys();
         let all = &self.tokens.tokens;
         // A collapsed list may have contained parameters, so the remaining parameters are renumbered.
         let has_list = all.iter().any(|token| token.role == TokenRole::ConstantList);

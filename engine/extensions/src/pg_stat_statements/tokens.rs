@@ -125,7 +125,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// Marks the constants of a query, starting at the token `from`.
-    pub(super) fn mark_query(&mut self, from: usize) {
+    pub(super) fn mark_query_constants(&mut self, from: usize) {
         for at in from..self.tokens.len() {
             if self.tokens[at].role != TokenRole::Plain {
                 continue;
@@ -162,7 +162,7 @@ impl<'a> Tokens<'a> {
 
     /// Marks the constants of a utility statement that are to be replaced by parameters; most are left in the text.
     /// Unlike in PostgreSQL, passwords are replaced.
-    pub(super) fn mark_utility(&mut self) {
+    pub(super) fn mark_utility_constants(&mut self) {
         for at in 1..self.tokens.len() {
             if self.is_word(at - 1, "password") && self.is_constant(at) {
                 self.tokens[at].role = TokenRole::Constant;
@@ -189,13 +189,13 @@ impl<'a> Tokens<'a> {
             _ => None,
         };
         if let Some(from) = query.filter(|from| !self.is_word(*from, "execute")) {
-            self.mark_query(from);
+            self.mark_query_constants(from);
         }
     }
 
     /// Stops the constants in repeated sort and grouping keys from being replaced by parameters. A key that repeats an
     /// output column or another key is only a reference to that expression, so its constants stay in the text.
-    pub(super) fn keep_repeated_keys(&mut self) {
+    pub(super) fn keep_constants_in_repeated_keys(&mut self) {
         let mut repeated = Vec::new();
         for select in (0..self.tokens.len()).filter(|at| self.is_word(*at, "select")) {
             let first = match self.is_any_word(select + 1, &["distinct", "all"]) {

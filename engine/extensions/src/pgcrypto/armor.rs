@@ -24,7 +24,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.set_returning_function(
         "pgp_armor_headers(text, out key text, out value text) setof record",
         |_, args| {
-            let lines = inner_lines(arg(args, 0)?).ok_or_else(corrupt_armor_error)?;
+            let lines = lines_between_markers(arg(args, 0)?).ok_or_else(corrupt_armor_error)?;
             let headers = lines.iter().take_while(|line| !line.is_empty()).map(|line| line.split_once(": "));
             let headers: Vec<_> = headers.collect::<Option<_>>().ok_or_else(corrupt_armor_error)?;
             key_value_rows(headers.into_iter().map(|(key, value)| (key, Some(value))))
@@ -80,7 +80,7 @@ fn header_part<'a>(value: &'a Datum, part: &str) -> PgResult<&'a str> {
 }
 
 /// Returns the lines between the BEGIN and END lines.
-fn inner_lines(text: &str) -> Option<Vec<&str>> {
+fn lines_between_markers(text: &str) -> Option<Vec<&str>> {
     let mut lines: Vec<&str> =
         text.lines().skip_while(|line| !line.starts_with("-----BEGIN")).skip(1).collect();
     lines.truncate(lines.iter().position(|line| line.starts_with("-----END"))?);
@@ -88,7 +88,7 @@ fn inner_lines(text: &str) -> Option<Vec<&str>> {
 }
 
 fn dearmor(text: &str) -> Option<Vec<u8>> {
-    let body = inner_lines(text)?.into_iter().skip_while(|line| !line.is_empty());
+    let body = lines_between_markers(text)?.into_iter().skip_while(|line| !line.is_empty());
     let body: String = body.flat_map(str::split_ascii_whitespace).collect();
     let (encoded, sum) = body.split_at(body.rfind('=')?);
     BASE64_STANDARD.decode(encoded).ok().filter(|data| checksum_line(data) == sum)

@@ -19,7 +19,7 @@ const PERMUTED_CHOICE_2: [u8; 48] = [
     41, 52, 31, 37, 47, 55, 30, 40, 51, 45, 33, 48, 44, 49, 39, 56, 34, 53, 46, 42, 50, 36, 29, 32,
 ];
 #[rustfmt::skip]
-const PERMUTATION: [u8; 32] = [
+const P_BOX: [u8; 32] = [
     16, 7, 20, 21, 29, 12, 28, 17, 1, 15, 23, 26, 5, 18, 31, 10, 2, 8, 24, 14, 32, 27, 3, 9, 19, 13, 30, 6, 22, 11, 4, 25,
 ];
 /// The DES S-boxes. Each number is one row of a box, and each hexadecimal digit one column.
@@ -97,5 +97,5 @@ fn feistel(half: u32, subkey: u64, swapped: u64) -> u64 {
         let six = mixed >> (6 * at) & 63;
         out << 4 | rows[(six >> 4 & 2 | six & 1) as usize] >> (60 - 4 * (six >> 1 & 15)) & 15
     });
-    permute(substituted, 32, &PERMUTATION)
+    permute(substituted, 32, &P_BOX)
 }

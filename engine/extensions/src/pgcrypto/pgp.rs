@@ -10,7 +10,7 @@ use crate::calls::{call_built_in, random_bytes, scalar};
 use crate::definition::ExtensionDefinition;
 use miniz_oxide::{deflate, inflate};
 use options::{CipherAlgorithm, DIGESTS, Options};
-use public_key::Key;
+use public_key::PgpKey;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::extension::{IntoDatum, arg};
 use redoubt_functions::{CallContext, Datum};
@@ -159,7 +159,7 @@ fn start_password_message(password: &str, options: &Options) -> PgResult<(Vec<u8
 /// Starts a message encrypted to a public key. Returns its session key packet and the cipher for its data.
 fn start_public_key_message(key: &[u8], options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
     let session_key = &random_bytes::<32>()?[..options.cipher.key_bytes];
-    let body = Key::parse(key)?.encrypt_session_key(options.cipher, session_key)?;
+    let body = PgpKey::parse(key)?.encrypt_session_key(options.cipher, session_key)?;
     Ok((encode_packet(PUBLIC_SESSION_KEY_TAG, &[&body]), (options.cipher.new_cipher)(session_key)))
 }
 
@@ -205,7 +205,7 @@ fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     };
     let random = &random_bytes::<16>()?[..cipher.block_bytes()];
     let prefix = [random, &random[random.len() - 2..]].concat();
-    let data = if options.is_unprotected {
+    let data = if options.disables_mdc {
         let prefix = apply_cfb(&*cipher, &[], &prefix, true);
         encode_packet(UNPROTECTED_DATA_TAG, &[&prefix, &apply_cfb(&*cipher, &prefix[2..], &content, true)])
     } else {
@@ -266,7 +266,7 @@ fn decrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<(Options, u8, Vec<
         }
         ((PUBLIC_SESSION_KEY_TAG, session), Datum::Bytea(key)) => {
             let password = args.get(2).map(Datum::as_str).transpose()?;
-            let (algorithm, key) = Key::parse(key)?.decrypt_session_key(&session, password)?;
+            let (algorithm, key) = PgpKey::parse(key)?.decrypt_session_key(&session, password)?;
             found.cipher = algorithm;
             (algorithm.new_cipher)(&key)
         }
@@ -274,7 +274,7 @@ fn decrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<(Options, u8, Vec<
     };
     let data = take_packet(&mut message)
         .and_then(|data| message.is_empty().then_some(data).ok_or_else(corrupt_data_error))?;
-    found.is_unprotected = data.0 == UNPROTECTED_DATA_TAG;
+    found.disables_mdc = data.0 == UNPROTECTED_DATA_TAG;
     let mut inner = take_packet(&mut &decrypt_packet(&*cipher, data)?[..])?;
     if inner.0 == COMPRESSED_DATA_TAG {
         found.compression = inner.1.first().copied().unwrap_or(0);
@@ -319,6 +319,6 @@ fn key_id(message: &[u8]) -> PgResult<String> {
             0 => Ok("ANYKEY".into()),
             id => Ok(format!("{id:016X}")),
         },
-        _ => Key::parse(message).map(|key| format!("{:016X}", u64::from_be_bytes(key.id))),
+        _ => PgpKey::parse(message).map(|key| format!("{:016X}", u64::from_be_bytes(key.id))),
     }
 }

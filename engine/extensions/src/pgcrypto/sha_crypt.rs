@@ -33,13 +33,13 @@ pub(super) fn crypt(password: &[u8], setting: &str, env: &dyn Env) -> PgResult<S
         return Err(invalid_parameter_error(format!("invalid character in salt string: \"{wrong}\"")));
     }
     let digits = match scheme {
-        "$5$" => encode_hash(&hash::<Sha256>(password, salt.as_bytes(), rounds)?, 2),
-        _ => encode_hash(&hash::<Sha512>(password, salt.as_bytes(), rounds)?, 1),
+        "$5$" => encode_hash(&compute_sha_crypt::<Sha256>(password, salt.as_bytes(), rounds)?, 2),
+        _ => encode_hash(&compute_sha_crypt::<Sha512>(password, salt.as_bytes(), rounds)?, 1),
     };
     Ok(format!("{text}{salt}${digits}"))
 }
 
-fn hash<D: Digest>(password: &[u8], salt: &[u8], rounds: i64) -> PgResult<Vec<u8>> {
+fn compute_sha_crypt<D: Digest>(password: &[u8], salt: &[u8], rounds: i64) -> PgResult<Vec<u8>> {
     let stretched = |bytes: &[u8], length| Vec::from_iter(bytes.iter().copied().cycle().take(length));
     let other = digest::<D>([password, salt, password])?;
     let length_bits = (0..usize::BITS).map(|shift| password.len() >> shift).take_while(|rest| *rest != 0);

@@ -245,7 +245,7 @@ fn percentiles(state: &AggState, args: &[Datum], result_elem: Oid, pick: Percent
     Ok(Datum::Array(ArrayValue { elem_type: result_elem, dims: fractions.dims.clone(), elems }.into()))
 }
 
-fn elem_type(state: &AggState) -> Oid {
+fn collected_elem_type(state: &AggState) -> Oid {
     state.get::<CollectedValues>().map_or(0, |values| values.elem_type)
 }
 
@@ -254,7 +254,7 @@ fn percentile_disc(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgR
 }
 
 fn percentile_disc_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
-    percentiles(state, args, elem_type(state), |values, at| Ok(discrete_percentile(values, at)))
+    percentiles(state, args, collected_elem_type(state), |values, at| Ok(discrete_percentile(values, at)))
 }
 
 fn percentile_cont(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
@@ -262,7 +262,7 @@ fn percentile_cont(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgR
 }
 
 fn percentile_cont_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) -> PgResult<Datum> {
-    percentiles(state, args, elem_type(state), continuous_percentile)
+    percentiles(state, args, collected_elem_type(state), continuous_percentile)
 }
 
 /// The state of a hypothetical-set aggregate: counts of how the group's rows compare with the hypothetical row.
@@ -296,7 +296,7 @@ fn hypothetical_transition(_: &CallContext<'_>, state: &mut AggState, args: &[Da
     Ok(())
 }
 
-fn hypothetical_rank(state: &AggState) -> HypotheticalRank {
+fn hypothetical_rank_state(state: &AggState) -> HypotheticalRank {
     state.get().copied().unwrap_or_default()
 }
 
@@ -315,17 +315,19 @@ pub(crate) static FINAL_FNS: FinalFnTable = &[
     ("string_agg_finalfn", string_agg_final),
     ("bytea_string_agg_finalfn", bytea_string_agg_final),
     ("mode_final", mode_final),
-    ("hypothetical_rank_final", |_, state, _| Ok(Datum::Int8(hypothetical_rank(state).rows_before + 1))),
+    ("hypothetical_rank_final", |_, state, _| {
+        Ok(Datum::Int8(hypothetical_rank_state(state).rows_before + 1))
+    }),
     ("hypothetical_dense_rank_final", |_, state, _| {
-        Ok(Datum::Int8(hypothetical_rank(state).distinct_rows_before + 1))
+        Ok(Datum::Int8(hypothetical_rank_state(state).distinct_rows_before + 1))
     }),
     ("hypothetical_percent_rank_final", |_, state, _| {
-        let HypotheticalRank { rows_before, total_rows, .. } = hypothetical_rank(state);
+        let HypotheticalRank { rows_before, total_rows, .. } = hypothetical_rank_state(state);
         Ok(Datum::Float8(rows_before as f64 / total_rows.max(1) as f64))
     }),
     ("hypothetical_cume_dist_final", |_, state, _| {
         let HypotheticalRank { rows_before: before, peer_rows, total_rows: rows, .. } =
-            hypothetical_rank(state);
+            hypothetical_rank_state(state);
         Ok(Datum::Float8((before + peer_rows + 1) as f64 / (rows + 1) as f64))
     }),
     ("percentile_disc_final", percentile_disc),

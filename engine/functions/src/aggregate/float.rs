@@ -219,7 +219,7 @@ fn float_arg(datum: Option<&Datum>) -> PgResult<f64> {
     }
 }
 
-fn accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+fn moments_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let moments = state.get_or_init(|datum| read_state_array(datum, "float8_accum").map(Moments))?;
     moments.add(float_arg(args.first())?)
 }
@@ -245,7 +245,7 @@ fn regression(state: &AggState, caller: &str) -> PgResult<Option<Regression>> {
     }
 }
 
-fn combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
+fn moments_combine(_: &CallContext<'_>, state: &mut AggState, other: &AggState) -> PgResult<()> {
     let Some(theirs) = moments(other, "float8_combine")? else { return Ok(()) };
     state.get_or_init(|datum| read_state_array(datum, "float8_combine").map(Moments))?.merge(&theirs)
 }
@@ -311,7 +311,7 @@ regression_finals! {
 }
 
 pub(crate) static TRANSITION_FNS: TransitionFnTable =
-    &[("float4_accum", accum), ("float8_accum", accum), ("float8_regr_accum", regr_accum)];
+    &[("float4_accum", moments_accum), ("float8_accum", moments_accum), ("float8_regr_accum", regr_accum)];
 
 pub(crate) static FINAL_FNS: FinalFnTable = &[
     ("float8_avg", avg),
@@ -333,7 +333,7 @@ pub(crate) static FINAL_FNS: FinalFnTable = &[
 ];
 
 pub(crate) static COMBINE_FNS: CombineFnTable =
-    &[("float8_combine", combine), ("float8_regr_combine", regr_combine)];
+    &[("float8_combine", moments_combine), ("float8_regr_combine", regr_combine)];
 
 // Variants of the same functions for direct calls from SQL, where the state is an array.
 
@@ -343,7 +343,7 @@ fn accum_direct(state: &Datum, value: &Datum) -> PgResult<Datum> {
     Ok(to_array(&moments.0))
 }
 
-fn accum4_direct(state: &Datum, value: f32) -> PgResult<Datum> {
+fn float4_accum_direct(state: &Datum, value: f32) -> PgResult<Datum> {
     let mut moments = Moments(read_state_array(state, "float4_accum")?);
     moments.add(f64::from(value))?;
     Ok(to_array(&moments.0))
@@ -368,7 +368,7 @@ fn regr_combine_direct(a: &Datum, b: &Datum) -> PgResult<Datum> {
 }
 
 builtins! {
-    "float4_accum" = accum4_direct: 2;
+    "float4_accum" = float4_accum_direct: 2;
     "float8_accum" = accum_direct: 2;
     "float8_combine" = combine_direct: 2;
     "float8_avg" = avg_called: 1;

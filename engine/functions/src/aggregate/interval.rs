@@ -2,19 +2,21 @@
 
 use crate::aggregate::{AggState, FinalFnTable, InternalState, TransitionFnTable};
 use crate::args::{IntoDatum, arg};
-use crate::datetime::interval_ops::{add, average, div, sub};
+use crate::datetime::interval_ops::{add, average_from_state, div, sub};
 use crate::{CallContext, Datum, Interval};
 use redoubt_error::PgResult;
 
-pub(crate) static TRANSITION_FNS: TransitionFnTable =
-    &[("interval_avg_accum", accumulate::<1>), ("interval_avg_accum_inv", accumulate::<-1>)];
+pub(crate) static TRANSITION_FNS: TransitionFnTable = &[
+    ("interval_avg_accum", update_interval_sum::<1>),
+    ("interval_avg_accum_inv", update_interval_sum::<-1>),
+];
 
 pub(crate) static FINAL_FNS: FinalFnTable = &[
-    ("interval_sum", |_, state, _| finalize(state, |totals| Ok(totals.sum))),
+    ("interval_sum", |_, state, _| finalize_sum_or_avg(state, |totals| Ok(totals.sum))),
     ("interval_avg", |_, state, _| match state {
         // The state of `interval_accum`.
-        AggState::Value(array @ Datum::Array(_)) => average(array).into_datum(),
-        _ => finalize(state, |totals| div(totals.sum, totals.finite_count as f64)),
+        AggState::Value(array @ Datum::Array(_)) => average_from_state(array).into_datum(),
+        _ => finalize_sum_or_avg(state, |totals| div(totals.sum, totals.finite_count as f64)),
     }),
 ];
 
@@ -34,7 +36,11 @@ impl InternalState for IntervalSumState {
     }
 }
 
-fn accumulate<const STEP: i64>(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+fn update_interval_sum<const STEP: i64>(
+    _: &CallContext<'_>,
+    state: &mut AggState,
+    args: &[Datum],
+) -> PgResult<()> {
     let totals = state.get_or_init(|_| Ok(IntervalSumState::default()))?;
     let Some(value) = arg::<Option<Interval>>(args, 0)? else { return Ok(()) };
     match value.infinite_sign() {
@@ -48,7 +54,10 @@ fn accumulate<const STEP: i64>(_: &CallContext<'_>, state: &mut AggState, args: 
     Ok(())
 }
 
-fn finalize(state: &AggState, of_finite: fn(IntervalSumState) -> PgResult<Interval>) -> PgResult<Datum> {
+fn finalize_sum_or_avg(
+    state: &AggState,
+    of_finite: fn(IntervalSumState) -> PgResult<Interval>,
+) -> PgResult<Datum> {
     let totals: IntervalSumState = state.get().copied().unwrap_or_default();
     match (totals.pos_infinity_count > 0, totals.neg_infinity_count > 0) {
         (false, false) => (totals.finite_count > 0).then(|| of_finite(totals)).into_datum(),

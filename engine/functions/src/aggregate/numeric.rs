@@ -217,7 +217,7 @@ fn integer_arg(args: &[Datum]) -> PgResult<Option<i64>> {
     }
 }
 
-fn int_accumulate(state: &mut AggState, args: &[Datum], squares: bool, sign: i64) -> PgResult<()> {
+fn update_int_sums(state: &mut AggState, args: &[Datum], squares: bool, sign: i64) -> PgResult<()> {
     let sums = state.get_or_init(|_| Ok(IntSums::default()))?;
     if let Some(value) = integer_arg(args)? {
         sums.count += sign;
@@ -230,22 +230,22 @@ fn int_accumulate(state: &mut AggState, args: &[Datum], squares: bool, sign: i64
 }
 
 fn int_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    int_accumulate(state, args, true, 1)
+    update_int_sums(state, args, true, 1)
 }
 
 fn int_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    int_accumulate(state, args, true, -1)
+    update_int_sums(state, args, true, -1)
 }
 
 fn int8_avg_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    int_accumulate(state, args, false, 1)
+    update_int_sums(state, args, false, 1)
 }
 
 fn int8_avg_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    int_accumulate(state, args, false, -1)
+    update_int_sums(state, args, false, -1)
 }
 
-fn accumulate(state: &mut AggState, args: &[Datum], squares: bool) -> PgResult<()> {
+fn update_numeric_sums(state: &mut AggState, args: &[Datum], squares: bool) -> PgResult<()> {
     let sums = state.get_or_init(|_| Ok(NumericSums::new(squares)))?;
     match args.first() {
         Some(Datum::Numeric(value)) => sums.add(value),
@@ -257,11 +257,11 @@ fn accumulate(state: &mut AggState, args: &[Datum], squares: bool) -> PgResult<(
 }
 
 fn numeric_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    accumulate(state, args, true)
+    update_numeric_sums(state, args, true)
 }
 
 fn numeric_avg_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    accumulate(state, args, false)
+    update_numeric_sums(state, args, false)
 }
 
 fn numeric_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {

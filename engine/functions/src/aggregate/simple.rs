@@ -93,7 +93,7 @@ impl InternalState for CountAndSum {
     }
 }
 
-fn accumulate(state: &mut AggState, args: &[Datum], sign: i64) -> PgResult<()> {
+fn update_count_and_sum(state: &mut AggState, args: &[Datum], sign: i64) -> PgResult<()> {
     let state = state.get_or_init(CountAndSum::from_datum)?;
     if let Some(value) = small_int_arg(args)? {
         state.count += sign;
@@ -103,14 +103,14 @@ fn accumulate(state: &mut AggState, args: &[Datum], sign: i64) -> PgResult<()> {
 }
 
 fn avg_accum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    accumulate(state, args, 1)
+    update_count_and_sum(state, args, 1)
 }
 
 fn avg_accum_inverse(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
-    accumulate(state, args, -1)
+    update_count_and_sum(state, args, -1)
 }
 
-fn count_and_sum(state: &AggState) -> PgResult<CountAndSum> {
+fn count_and_sum_from_state(state: &AggState) -> PgResult<CountAndSum> {
     match state {
         AggState::Value(datum) => CountAndSum::from_datum(datum),
         internal => internal.get().copied().ok_or_else(|| bad_state_error("int8_avg")),
@@ -121,14 +121,14 @@ fn avg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Dat
     if state.is_null() {
         return Ok(Datum::Null);
     }
-    count_and_sum(state)?.average()
+    count_and_sum_from_state(state)?.average()
 }
 
 fn moving_sum_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     if state.is_null() {
         return Ok(Datum::Null);
     }
-    count_and_sum(state).map(CountAndSum::sum)
+    count_and_sum_from_state(state).map(CountAndSum::sum)
 }
 
 /// Transition function of `sum(float8)`. The state starts as NULL, and the first value replaces it.

@@ -7,7 +7,7 @@ use redoubt_error::{PgError, PgResult, code};
 ///
 /// # Errors
 /// `0A000` for a type that does not support this kind of subscript.
-pub fn fixed_element(value: &Datum, index: i32) -> PgResult<Option<Datum>> {
+pub fn fixed_length_array_element(value: &Datum, index: i32) -> PgResult<Option<Datum>> {
     let Ok(at) = usize::try_from(index) else { return Ok(None) };
     let point = |point| Geometry::Point(point).into_datum();
     Ok(match value {

@@ -61,7 +61,7 @@ pub(crate) fn element_type(ctx: &CallContext<'_>, index: usize) -> PgResult<Oid>
 }
 
 /// Returns the array argument at `index`, or an empty array if it is NULL.
-fn array_or_empty(ctx: &CallContext<'_>, args: &[Datum], index: usize) -> PgResult<Arc<ArrayValue>> {
+fn array_arg_or_empty(ctx: &CallContext<'_>, args: &[Datum], index: usize) -> PgResult<Arc<ArrayValue>> {
     match arg::<Option<&Arc<ArrayValue>>>(args, index)? {
         Some(array) => Ok(array.clone()),
         None => Ok(Arc::new(ArrayValue::empty(element_type(ctx, index)?))),
@@ -79,7 +79,7 @@ fn integer_overflow_error() -> PgError {
 }
 
 fn append(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let array = array_or_empty(ctx, args, 0)?;
+    let array = array_arg_or_empty(ctx, args, 0)?;
     let elem: &Datum = arg(args, 1)?;
     let lower_bound = match array.dims[..] {
         [] => 1,
@@ -96,7 +96,7 @@ fn append(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 /// `array_prepend`: the result has the same lower bound as the input array.
 fn prepend(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let array = array_or_empty(ctx, args, 1)?;
+    let array = array_arg_or_empty(ctx, args, 1)?;
     let elem: &Datum = arg(args, 0)?;
     let lower_bound = match array.dims[..] {
         [] => 1,

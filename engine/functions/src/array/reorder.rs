@@ -7,7 +7,7 @@ use crate::{ArrayValue, CallContext, Datum, compare};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-fn split_items(array: &ArrayValue) -> PgResult<Vec<&[Datum]>> {
+fn split_first_dimension(array: &ArrayValue) -> PgResult<Vec<&[Datum]>> {
     let Some(first) = array.dims.first().filter(|_| !array.elems.is_empty()) else { return Ok(Vec::new()) };
     crate::limits::reserve_for_datum(first.len as usize * size_of::<&[Datum]>())?;
     Ok(array.elems.chunks(array.elems.len() / first.len as usize).collect())
@@ -25,7 +25,7 @@ fn array_from_items(items: &[&[Datum]], like: &ArrayValue) -> PgResult<ArrayValu
 }
 
 fn reverse(array: &ArrayValue) -> PgResult<ArrayValue> {
-    let mut items = split_items(array)?;
+    let mut items = split_first_dimension(array)?;
     items.reverse();
     array_from_items(&items, array)
 }
@@ -33,7 +33,7 @@ fn reverse(array: &ArrayValue) -> PgResult<ArrayValue> {
 /// Returns `count` randomly chosen items, or all items in random order if `count` is `None`. As in PostgreSQL,
 /// `setseed` has no effect on the choice.
 fn choose_randomly(array: &ArrayValue, count: Option<i32>) -> PgResult<ArrayValue> {
-    let mut items = split_items(array)?;
+    let mut items = split_first_dimension(array)?;
     let all = items.len();
     let count =
         count.map_or(Ok(all), usize::try_from).ok().filter(|count| *count <= all).ok_or_else(|| {
@@ -62,7 +62,7 @@ fn sort(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let array: &ArrayValue = arg(args, 0)?;
     let descending = args.get(1).map_or(Ok(false), Datum::as_bool)?;
     let nulls_first = args.get(2).map_or(Ok(descending), Datum::as_bool)?;
-    let mut items = split_items(array)?;
+    let mut items = split_first_dimension(array)?;
     if items.len() < 2 {
         return Ok(args[0].clone());
     }

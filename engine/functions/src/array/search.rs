@@ -130,7 +130,7 @@ fn matching_positions<'a>(
     array.elems.iter().enumerate().filter_map(place)
 }
 
-fn check_searchable(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
+fn check_element_search_supported(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
     if array.ndim() > 1 {
         return Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,
@@ -142,7 +142,7 @@ fn check_searchable(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
 
 fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
-    check_searchable(ctx, array)?;
+    check_element_search_supported(ctx, array)?;
     let wanted: &Datum = arg(args, 1)?;
     if array.dims.is_empty() || (wanted.is_null() && !array.has_nulls()) {
         return Ok(Datum::Null);
@@ -165,7 +165,7 @@ fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 fn positions(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
-    check_searchable(ctx, array)?;
+    check_element_search_supported(ctx, array)?;
     let found =
         matching_positions(ctx.env, ctx.value_order_for_equality(array.elem_type)?, array, arg(args, 1)?)
             .map(|at| Ok(Datum::Int4(array.dims[0].lower_bound + at? as i32)))

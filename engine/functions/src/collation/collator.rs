@@ -1,6 +1,6 @@
 //! Collators, which order strings by the rules of a language, and their versions.
 
-use super::glibc::{Language, Release, WeightTable};
+use super::glibc::{GlibcRelease, Language, WeightTable};
 use icu_collator::CollatorBorrowed;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -10,7 +10,7 @@ use std::sync::{LazyLock, OnceLock};
 /// Identifies a sort order and its sort key format, as recorded in `collversion` and `datcollversion`. See
 /// `docs/locales.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Version {
+pub enum CollatorVersion {
     /// ICU's sort order. Up to storage format 6, every collation that sorts by language rules used it.
     Icu,
     /// ICU's sort order, applied to `citext` and `jsonb` as well as to text. New databases with the ICU provider use
@@ -22,34 +22,34 @@ pub enum Version {
     Glibc228,
 }
 
-impl Version {
+impl CollatorVersion {
     /// Returns the version string that the catalogs store.
     pub const fn name(self) -> &'static str {
         match self {
-            Version::Icu => "icu4x-2.4",
-            Version::IcuAllTypes => "icu4x-2.4-all",
-            Version::Glibc226 => "glibc-2.26",
-            Version::Glibc228 => "glibc-2.28",
+            CollatorVersion::Icu => "icu4x-2.4",
+            CollatorVersion::IcuAllTypes => "icu4x-2.4-all",
+            CollatorVersion::Glibc226 => "glibc-2.26",
+            CollatorVersion::Glibc228 => "glibc-2.28",
         }
     }
 
     /// Parses a version string, accepting only the versions that the provider `libc` can have.
-    pub fn from_libc_name(name: &str) -> Option<Version> {
-        [Version::Icu, Version::Glibc226, Version::Glibc228]
+    pub fn from_libc_name(name: &str) -> Option<CollatorVersion> {
+        [CollatorVersion::Icu, CollatorVersion::Glibc226, CollatorVersion::Glibc228]
             .into_iter()
             .find(|version| version.name() == name)
     }
 
     /// Parses the version string of a `libc` collation on another server. That server may be Redoubt, or PostgreSQL,
     /// which reports a glibc version such as `2.26-59.amzn2`.
-    pub fn from_remote_version(name: &str) -> Option<Version> {
-        let Some(minor) = name.strip_prefix("2.") else { return Version::from_libc_name(name) };
+    pub fn from_remote_version(name: &str) -> Option<CollatorVersion> {
+        let Some(minor) = name.strip_prefix("2.") else { return CollatorVersion::from_libc_name(name) };
         let minor: u32 = minor.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
-        Some(if minor < 28 { Version::Glibc226 } else { Version::Glibc228 })
+        Some(if minor < 28 { CollatorVersion::Glibc226 } else { CollatorVersion::Glibc228 })
     }
 }
 
-pub(super) enum Rules {
+pub(super) enum CollationRules {
     Icu(Box<CollatorBorrowed<'static>>),
     Glibc(Language, OnceLock<&'static WeightTable>),
     /// One collator per non-dropped field, for rows whose fields have different collations. This variant defines no
@@ -57,24 +57,24 @@ pub(super) enum Rules {
     PerField(Box<[Option<&'static Collator>]>),
 }
 
-impl Rules {
+impl CollationRules {
     /// Returns the glibc rules of a locale such as `de_DE`, or `None` if `version` is not a glibc version.
-    pub(super) fn glibc(locale: &str, version: Version) -> Option<Rules> {
+    pub(super) fn glibc(locale: &str, version: CollatorVersion) -> Option<CollationRules> {
         let release = match version {
-            Version::Glibc226 => Release::V2_26,
-            Version::Glibc228 => Release::V2_28,
-            Version::Icu | Version::IcuAllTypes => return None,
+            CollatorVersion::Glibc226 => GlibcRelease::V2_26,
+            CollatorVersion::Glibc228 => GlibcRelease::V2_28,
+            CollatorVersion::Icu | CollatorVersion::IcuAllTypes => return None,
         };
-        Some(Rules::Glibc(Language::for_locale(locale, release), OnceLock::new()))
+        Some(CollationRules::Glibc(Language::for_locale(locale, release), OnceLock::new()))
     }
 }
 
 /// Orders strings by the rules of a language. The process has one instance for each locale and version that it has
 /// used.
 pub struct Collator {
-    pub(super) rules: Rules,
+    pub(super) rules: CollationRules,
     pub(super) locale: Box<str>,
-    pub(super) version: Version,
+    pub(super) version: CollatorVersion,
     /// Whether the collator is deterministic: strings that the collation rules consider equal are then ordered by code
     /// point.
     pub deterministic: bool,
@@ -100,19 +100,19 @@ impl Collator {
     /// Returns the collator of a row's field, by its position among the non-dropped fields.
     pub(super) fn for_field(&'static self, at: usize) -> Option<&'static Collator> {
         match &self.rules {
-            Rules::PerField(fields) => fields.get(at).copied().flatten(),
-            Rules::Icu(_) | Rules::Glibc(..) => Some(self),
+            CollationRules::PerField(fields) => fields.get(at).copied().flatten(),
+            CollationRules::Icu(_) | CollationRules::Glibc(..) => Some(self),
         }
     }
 
     /// Compares two strings.
     pub fn compare(&self, a: &str, b: &str) -> Ordering {
         match &self.rules {
-            Rules::Icu(rules) => {
+            CollationRules::Icu(rules) => {
                 rules.compare(a, b).then_with(|| if self.deterministic { a.cmp(b) } else { Ordering::Equal })
             }
-            Rules::Glibc(language, cell) => weight_table(*language, cell).compare(a, b),
-            Rules::PerField(_) => a.cmp(b),
+            CollationRules::Glibc(language, cell) => weight_table(*language, cell).compare(a, b),
+            CollationRules::PerField(_) => a.cmp(b),
         }
     }
 
@@ -120,9 +120,9 @@ impl Collator {
     /// collator appends a zero and the string itself to break ties.
     pub fn sort_key(&self, text: &str) -> Vec<u8> {
         let rules = match &self.rules {
-            Rules::Icu(rules) => rules,
-            Rules::Glibc(language, cell) => return weight_table(*language, cell).sort_key(text),
-            Rules::PerField(_) => return text.as_bytes().to_vec(),
+            CollationRules::Icu(rules) => rules,
+            CollationRules::Glibc(language, cell) => return weight_table(*language, cell).sort_key(text),
+            CollationRules::PerField(_) => return text.as_bytes().to_vec(),
         };
         let mut key = Vec::with_capacity(2 * text.len() + 8);
         let Ok(()) = rules.write_sort_key_to(text, &mut key);
@@ -137,15 +137,17 @@ impl Collator {
     pub fn decode_sort_key(&self, key: &[u8]) -> Option<String> {
         match (memchr::memrchr(0, key), &self.rules) {
             (Some(at), _) => str::from_utf8(&key[at + 1..]).ok().map(String::from),
-            (None, Rules::Glibc(language, cell)) => weight_table(*language, cell).decode_sort_key(key),
-            (None, Rules::Icu(_) | Rules::PerField(_)) => None,
+            (None, CollationRules::Glibc(language, cell)) => {
+                weight_table(*language, cell).decode_sort_key(key)
+            }
+            (None, CollationRules::Icu(_) | CollationRules::PerField(_)) => None,
         }
     }
 
     /// Returns an abbreviated sort key: if two strings' abbreviated keys differ, they determine the order. Returns
     /// `None` for ICU, where computing one costs more than it saves.
     pub(crate) fn abbreviated_key(&self, text: &str) -> Option<u128> {
-        let Rules::Glibc(language, cell) = &self.rules else { return None };
+        let CollationRules::Glibc(language, cell) = &self.rules else { return None };
         let mut bytes = [0; 16];
         bytes
             .iter_mut()

@@ -19,11 +19,11 @@ pub(super) use table::WeightTable;
 
 use smallvec::SmallVec;
 use std::cmp::Ordering;
-use table::{BLANK_WEIGHT, Element, FourthLevelWeight};
+use table::{BLANK_WEIGHT, CollationElement, FourthLevelWeight};
 
 /// The glibc release whose order is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Release {
+pub(super) enum GlibcRelease {
     V2_26,
     V2_28,
 }
@@ -83,7 +83,7 @@ impl LevelWriter<'_> {
     }
 
     #[inline]
-    fn push_accents(&mut self, element: &Element) {
+    fn push_accents(&mut self, element: &CollationElement) {
         for &rank in &element.accent_ranks {
             match rank {
                 0 => self.pending_run_length += 1,
@@ -94,7 +94,7 @@ impl LevelWriter<'_> {
 
     /// Ends a level of the sort key by writing the pending run of default ("common") weights. The level must contain no
     /// weight lower than the common weight.
-    fn end(&mut self) {
+    fn end_level(&mut self) {
         let run = self.take_run_length();
         self.key.push(LOW_RUN_BASE_BYTE + run);
     }
@@ -107,7 +107,7 @@ impl WeightTable {
         if same == a.len() && same == b.len() {
             return Ordering::Equal;
         }
-        while same > 0 && !self.ends_element(a.as_bytes()[same - 1]) {
+        while same > 0 && !self.ends_collation_element(a.as_bytes()[same - 1]) {
             same -= 1;
         }
         self.primary_weights(&a[same..])
@@ -124,7 +124,7 @@ impl WeightTable {
     /// Returns a sort key, whose byte order is the collation order.
     pub(crate) fn sort_key(&self, text: &str) -> Vec<u8> {
         let mut key = Vec::with_capacity(text.len() + 24);
-        let (mut elements, mut is_readable) = (SmallVec::<[&Element; 64]>::new(), true);
+        let (mut elements, mut is_readable) = (SmallVec::<[&CollationElement; 64]>::new(), true);
         for element in self.elements(text) {
             match element.letter_weights[..] {
                 [byte] => key.push(byte),
@@ -143,7 +143,7 @@ impl WeightTable {
                 level.push_high_weight(&[case])
             }
         }
-        level.end();
+        level.end_level();
         self.write_fourth_level(&elements, &mut level);
         if !is_readable {
             key.push(0);
@@ -152,14 +152,16 @@ impl WeightTable {
         key
     }
 
-    fn write_fourth_level(&self, elements: &[&Element], level: &mut LevelWriter<'_>) {
+    fn write_fourth_level(&self, elements: &[&CollationElement], level: &mut LevelWriter<'_>) {
         let weighted =
             elements.iter().rposition(|element| !matches!(element.fourth_level, FourthLevelWeight::None));
         for element in &elements[..weighted.map_or(0, |last| last + 1)] {
             match &element.fourth_level {
                 FourthLevelWeight::Common => level.pending_run_length += 1,
                 // Before 2.28 no letter has a fourth-level weight, so this is the common case.
-                FourthLevelWeight::None if self.release == Release::V2_26 => level.pending_run_length += 1,
+                FourthLevelWeight::None if self.release == GlibcRelease::V2_26 => {
+                    level.pending_run_length += 1
+                }
                 FourthLevelWeight::None => level.push_high_weight(&[PLACEHOLDER_WEIGHT]),
                 FourthLevelWeight::Variant => level.push_high_weight(&[VARIANT_LETTER_WEIGHT]),
                 FourthLevelWeight::BelowCommon(weight) => level.push_low_weight(weight),
@@ -174,8 +176,8 @@ impl WeightTable {
         let is_end = |byte: &u8| (LOW_RUN_BASE_BYTE..RUN_CONTINUATION_BYTE).contains(byte);
         let rest = &rest[rest.iter().position(is_end)? + 1..];
         let (cases, positions) = rest.split_at(rest.iter().position(is_end)? + 1);
-        let (mut cases, mut text) = (expand_runs(cases), String::with_capacity(key.len()));
-        for weight in expand_runs(positions) {
+        let (mut cases, mut text) = (decode_run_lengths(cases), String::with_capacity(key.len()));
+        for weight in decode_run_lengths(positions) {
             text.push(match weight {
                 COMMON_WEIGHT | PLACEHOLDER_WEIGHT | BLANK_WEIGHT => {
                     self.read_letter(&mut letters, &mut cases)?
@@ -193,7 +195,7 @@ impl WeightTable {
 /// Writes the second level of a sort key, which holds the accents. Some characters have their accents compared
 /// backwards, and glibc reads a run of them from last to first. glibc has two bugs in that step. They are reproduced
 /// here because they decide the order of ordinary strings such as `1-2a` and `12a`.
-fn write_accents(elements: &[&Element], level: &mut LevelWriter<'_>) {
+fn write_accents(elements: &[&CollationElement], level: &mut LevelWriter<'_>) {
     // The start of the run as glibc tracks it. glibc does not advance it past forward elements without accents.
     let (mut believed_start, mut start) = (0, 0);
     while let Some(first) = elements.get(start) {
@@ -215,11 +217,11 @@ fn write_accents(elements: &[&Element], level: &mut LevelWriter<'_>) {
         start += length + 1;
         believed_start = start;
     }
-    level.end();
+    level.end_level();
 }
 
 /// Decodes the run-length encoding of one level of a sort key. Each weight on that level must take one byte.
-fn expand_runs(level: &[u8]) -> impl Iterator<Item = u8> {
+fn decode_run_lengths(level: &[u8]) -> impl Iterator<Item = u8> {
     level.iter().flat_map(|&byte| {
         let (weight, count) = match byte {
             LOW_RUN_BASE_BYTE..RUN_CONTINUATION_BYTE => (COMMON_WEIGHT, byte - LOW_RUN_BASE_BYTE),

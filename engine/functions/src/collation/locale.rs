@@ -1,7 +1,7 @@
 //! Names of locales: libc's (`de_DE.UTF-8`), BCP 47 (`de-u-co-phonebk`) and ICU's older form (`de@collation=phonebook`).
 
-use super::collator::Rules;
-use super::{Collation, Collator, Version};
+use super::collator::CollationRules;
+use super::{Collation, Collator, CollatorVersion};
 use crate::text::unicode::CtypeRules;
 use icu_collator::CollatorBorrowed;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
@@ -20,7 +20,7 @@ const TEXT_ONLY_SUFFIX: &str = "@text";
 /// The suffix that ends the name of a row collator, which has a separate collator for each field. Before the suffix,
 /// each field is written as a letter, the length of its collator's name, a colon and that name. The letter is `d` for a
 /// deterministic collator, `n` for a nondeterministic one, and `c` for code point order.
-const FIELDS_SUFFIX: &str = "@fields";
+const ROW_COLLATOR_SUFFIX: &str = "@fields";
 /// The maximum number of per-field collator lists nested in a collator's name. It limits the recursion when a corrupted
 /// name is parsed.
 const MAX_NESTED_FIELD_LISTS: usize = 1000;
@@ -39,7 +39,8 @@ impl Collation {
     /// `22023` if a name is not that of a UTF-8 locale.
     pub fn libc(collate: &str, ctype: &str, stored: Option<&str>) -> PgResult<Collation> {
         let ((collate, named), (ctype, _)) = (split_libc_version(collate), split_libc_version(ctype));
-        let version = named.or(stored.and_then(Version::from_libc_name)).unwrap_or(Version::Icu);
+        let version =
+            named.or(stored.and_then(CollatorVersion::from_libc_name)).unwrap_or(CollatorVersion::Icu);
         Ok(Collation {
             collator: libc_language(collate)?.map(|name| get_collator(name, version, true)).transpose()?,
             letters: if matches!(ctype, "C" | "POSIX") { CtypeRules::Ascii } else { CtypeRules::Unicode },
@@ -54,8 +55,8 @@ impl Collation {
     /// # Errors
     /// `22023` for an invalid keyword value, `0A000` for a keyword that the ICU library does not support.
     pub fn icu(locale: &str, deterministic: bool, stored: Option<&str>) -> PgResult<Collation> {
-        let is_for_all = deterministic && stored == Some(Version::IcuAllTypes.name());
-        let version = if is_for_all { Version::IcuAllTypes } else { Version::Icu };
+        let is_for_all = deterministic && stored == Some(CollatorVersion::IcuAllTypes.name());
+        let version = if is_for_all { CollatorVersion::IcuAllTypes } else { CollatorVersion::Icu };
         let collator = Some(get_collator(locale, version, deterministic)?);
         Ok(Collation {
             collator,
@@ -90,7 +91,7 @@ impl Collator {
     /// by this name.
     pub fn name(&self) -> String {
         match self.version {
-            Version::Icu => self.locale.to_string(),
+            CollatorVersion::Icu => self.locale.to_string(),
             version if self.orders_citext_and_jsonb => format!("{}@{}", self.locale, version.name()),
             version => format!("{}@{}{TEXT_ONLY_SUFFIX}", self.locale, version.name()),
         }
@@ -101,16 +102,16 @@ impl Collator {
     /// # Errors
     /// `22023` if the name is invalid.
     pub fn named(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
-        if let Some(list) = name.strip_suffix(FIELDS_SUFFIX) {
+        if let Some(list) = name.strip_suffix(ROW_COLLATOR_SUFFIX) {
             return parse_field_collators(list)
                 .and_then(Collator::for_fields)
                 .ok_or_else(|| invalid_locale_error(name));
         }
         if let Some(name) = name.strip_suffix(TEXT_ONLY_SUFFIX) {
-            let (locale, version) = split_name(name);
+            let (locale, version) = split_locale_and_version(name);
             return get_or_create_collator(locale, version, deterministic, false);
         }
-        let (locale, version) = split_name(name);
+        let (locale, version) = split_locale_and_version(name);
         get_collator(locale, version, deterministic)
     }
 
@@ -134,15 +135,15 @@ impl Collator {
             format!("{letter}{}:{name}", name.len())
         };
         let mut name: String = fields.iter().map(entry).collect();
-        name.push_str(FIELDS_SUFFIX);
+        name.push_str(ROW_COLLATOR_SUFFIX);
         let mut all = COLLATORS.write();
         let known = all.entry(name.clone()).or_default();
         if known.is_empty() {
             let deterministic = fields.iter().flatten().all(|collator| collator.deterministic);
             let collator: &'static Collator = Box::leak(Box::new(Collator {
-                rules: Rules::PerField(fields.into_boxed_slice()),
+                rules: CollationRules::PerField(fields.into_boxed_slice()),
                 locale: name.into(),
-                version: Version::Icu,
+                version: CollatorVersion::Icu,
                 deterministic,
                 orders_citext_and_jsonb: false,
             }));
@@ -152,9 +153,9 @@ impl Collator {
     }
 }
 
-/// Parses the list of per-field collators in a row collator's name, which is the part before [`FIELDS_SUFFIX`].
+/// Parses the list of per-field collators in a row collator's name, which is the part before [`ROW_COLLATOR_SUFFIX`].
 fn parse_field_collators(mut list: &str) -> Option<Vec<Option<&'static Collator>>> {
-    if list.matches(FIELDS_SUFFIX).count() > MAX_NESTED_FIELD_LISTS {
+    if list.matches(ROW_COLLATOR_SUFFIX).count() > MAX_NESTED_FIELD_LISTS {
         return None;
     }
     let mut fields = Vec::new();
@@ -168,20 +169,23 @@ fn parse_field_collators(mut list: &str) -> Option<Vec<Option<&'static Collator>
     Some(fields)
 }
 
-fn split_name(name: &str) -> (&str, Version) {
+fn split_locale_and_version(name: &str) -> (&str, CollatorVersion) {
     match name.rsplit_once('@') {
-        Some((locale, version)) if version == Version::IcuAllTypes.name() => (locale, Version::IcuAllTypes),
+        Some((locale, version)) if version == CollatorVersion::IcuAllTypes.name() => {
+            (locale, CollatorVersion::IcuAllTypes)
+        }
         _ => {
             let (locale, version) = split_libc_version(name);
-            (locale, version.unwrap_or(Version::Icu))
+            (locale, version.unwrap_or(CollatorVersion::Icu))
         }
     }
 }
 
 /// Splits the version off a name such as `en_US.UTF-8@glibc-2.26`.
-fn split_libc_version(name: &str) -> (&str, Option<Version>) {
-    let split =
-        name.rsplit_once('@').and_then(|(locale, version)| Some((locale, Version::from_libc_name(version)?)));
+fn split_libc_version(name: &str) -> (&str, Option<CollatorVersion>) {
+    let split = name
+        .rsplit_once('@')
+        .and_then(|(locale, version)| Some((locale, CollatorVersion::from_libc_name(version)?)));
     split.map_or((name, None), |(locale, version)| (locale, Some(version)))
 }
 
@@ -230,13 +234,13 @@ fn is_turkic(name: &str) -> bool {
     matches!(name.split(['-', '_', '@']).next(), Some("tr" | "az"))
 }
 
-fn get_collator(name: &str, version: Version, deterministic: bool) -> PgResult<&'static Collator> {
-    get_or_create_collator(name, version, deterministic, version != Version::Icu)
+fn get_collator(name: &str, version: CollatorVersion, deterministic: bool) -> PgResult<&'static Collator> {
+    get_or_create_collator(name, version, deterministic, version != CollatorVersion::Icu)
 }
 
 fn get_or_create_collator(
     name: &str,
-    version: Version,
+    version: CollatorVersion,
     deterministic: bool,
     orders_citext_and_jsonb: bool,
 ) -> PgResult<&'static Collator> {
@@ -251,11 +255,11 @@ fn get_or_create_collator(
         return Ok(collator);
     }
     let locale = parse(name).ok_or_else(|| invalid_locale_error(name))?;
-    let rules = match Rules::glibc(name, version) {
+    let rules = match CollationRules::glibc(name, version) {
         Some(rules) => rules,
         None => {
             let rules = CollatorBorrowed::try_new((&locale).into(), collator_options(&locale, name)?);
-            Rules::Icu(Box::new(rules.map_err(|_| invalid_locale_error(name))?))
+            CollationRules::Icu(Box::new(rules.map_err(|_| invalid_locale_error(name))?))
         }
     };
     let mut all = COLLATORS.write();

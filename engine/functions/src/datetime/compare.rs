@@ -36,7 +36,7 @@ pub(crate) fn date_as_timestamp(days: i32) -> i64 {
 }
 
 /// Whether a date is finite but beyond the range of timestamps.
-pub(crate) fn exceeds_timestamp(days: i32) -> bool {
+pub(crate) fn is_beyond_timestamp_range(days: i32) -> bool {
     !date::is_infinite(days) && days >= TIMESTAMP_END_JULIAN - POSTGRES_EPOCH_JDATE
 }
 
@@ -54,7 +54,7 @@ fn cmp_out_of_range(is_before: bool, other: i64) -> Ordering {
 /// Orders a date and a timestamp. A finite date too large for a timestamp is still less than
 /// infinity.
 fn cmp_date_timestamp(days: i32, other: i64) -> Ordering {
-    if exceeds_timestamp(days) {
+    if is_beyond_timestamp_range(days) {
         return cmp_out_of_range(false, other);
     }
     date_as_timestamp(days).cmp(&other)
@@ -62,7 +62,7 @@ fn cmp_date_timestamp(days: i32, other: i64) -> Ordering {
 
 /// Compares a date with a `timestamptz`. The date starts at midnight in the session's time zone.
 fn cmp_date_timestamptz(ctx: &CallContext<'_>, days: i32, other: i64) -> Ordering {
-    if exceeds_timestamp(days) {
+    if is_beyond_timestamp_range(days) {
         return cmp_out_of_range(false, other);
     }
     let start = date_as_timestamp(days);
@@ -107,27 +107,27 @@ macro_rules! comparisons {
     )*};
 }
 
-fn order_date_ts(_: &CallContext<'_>, a: DateArg, b: TimestampArg) -> Ordering {
+fn order_date_timestamp(_: &CallContext<'_>, a: DateArg, b: TimestampArg) -> Ordering {
     cmp_date_timestamp(a.0, b.0)
 }
 
-fn order_ts_date(_: &CallContext<'_>, a: TimestampArg, b: DateArg) -> Ordering {
+fn order_timestamp_date(_: &CallContext<'_>, a: TimestampArg, b: DateArg) -> Ordering {
     cmp_date_timestamp(b.0, a.0).reverse()
 }
 
-fn order_date_tz(ctx: &CallContext<'_>, a: DateArg, b: TimestampTzArg) -> Ordering {
+fn order_date_timestamptz(ctx: &CallContext<'_>, a: DateArg, b: TimestampTzArg) -> Ordering {
     cmp_date_timestamptz(ctx, a.0, b.0)
 }
 
-fn order_tz_date(ctx: &CallContext<'_>, a: TimestampTzArg, b: DateArg) -> Ordering {
+fn order_timestamptz_date(ctx: &CallContext<'_>, a: TimestampTzArg, b: DateArg) -> Ordering {
     cmp_date_timestamptz(ctx, b.0, a.0).reverse()
 }
 
-fn order_ts_tz(ctx: &CallContext<'_>, a: TimestampArg, b: TimestampTzArg) -> Ordering {
+fn order_timestamp_timestamptz(ctx: &CallContext<'_>, a: TimestampArg, b: TimestampTzArg) -> Ordering {
     cmp_timestamp_timestamptz(ctx, a.0, b.0)
 }
 
-fn order_tz_ts(ctx: &CallContext<'_>, a: TimestampTzArg, b: TimestampArg) -> Ordering {
+fn order_timestamptz_timestamp(ctx: &CallContext<'_>, a: TimestampTzArg, b: TimestampArg) -> Ordering {
     cmp_timestamp_timestamptz(ctx, b.0, a.0).reverse()
 }
 
@@ -140,12 +140,12 @@ fn order_interval(_: &CallContext<'_>, a: Interval, b: Interval) -> Ordering {
 }
 
 comparisons! {
-    DateArg, TimestampArg, order_date_ts => date_eq_ts date_ne_ts date_lt_ts date_le_ts date_gt_ts date_ge_ts date_cmp_ts;
-    TimestampArg, DateArg, order_ts_date => ts_eq_date ts_ne_date ts_lt_date ts_le_date ts_gt_date ts_ge_date ts_cmp_date;
-    DateArg, TimestampTzArg, order_date_tz => date_eq_tz date_ne_tz date_lt_tz date_le_tz date_gt_tz date_ge_tz date_cmp_tz;
-    TimestampTzArg, DateArg, order_tz_date => tz_eq_date tz_ne_date tz_lt_date tz_le_date tz_gt_date tz_ge_date tz_cmp_date;
-    TimestampArg, TimestampTzArg, order_ts_tz => ts_eq_tz ts_ne_tz ts_lt_tz ts_le_tz ts_gt_tz ts_ge_tz ts_cmp_tz;
-    TimestampTzArg, TimestampArg, order_tz_ts => tz_eq_ts tz_ne_ts tz_lt_ts tz_le_ts tz_gt_ts tz_ge_ts tz_cmp_ts;
+    DateArg, TimestampArg, order_date_timestamp => date_eq_ts date_ne_ts date_lt_ts date_le_ts date_gt_ts date_ge_ts date_cmp_ts;
+    TimestampArg, DateArg, order_timestamp_date => ts_eq_date ts_ne_date ts_lt_date ts_le_date ts_gt_date ts_ge_date ts_cmp_date;
+    DateArg, TimestampTzArg, order_date_timestamptz => date_eq_tz date_ne_tz date_lt_tz date_le_tz date_gt_tz date_ge_tz date_cmp_tz;
+    TimestampTzArg, DateArg, order_timestamptz_date => tz_eq_date tz_ne_date tz_lt_date tz_le_date tz_gt_date tz_ge_date tz_cmp_date;
+    TimestampArg, TimestampTzArg, order_timestamp_timestamptz => ts_eq_tz ts_ne_tz ts_lt_tz ts_le_tz ts_gt_tz ts_ge_tz ts_cmp_tz;
+    TimestampTzArg, TimestampArg, order_timestamptz_timestamp => tz_eq_ts tz_ne_ts tz_lt_ts tz_le_ts tz_gt_ts tz_ge_ts tz_cmp_ts;
     TimeTz, TimeTz, order_timetz => timetz_eq timetz_ne timetz_lt timetz_le timetz_gt timetz_ge timetz_cmp;
     Interval, Interval, order_interval => interval_eq interval_ne interval_lt interval_le interval_gt interval_ge interval_cmp;
 }

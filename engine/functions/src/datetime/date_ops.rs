@@ -2,7 +2,7 @@
 
 use crate::args::{DateArg, TimeArg, TimestampArg, TimestampTzArg, builtins};
 use crate::datetime::calendar::{USECS_PER_DAY, USECS_PER_SEC};
-use crate::datetime::compare::{date_as_timestamp, exceeds_timestamp};
+use crate::datetime::compare::{date_as_timestamp, is_beyond_timestamp_range};
 use crate::datetime::date::{self, apply_precision, from_civil, is_infinite, is_valid, out_of_range_error};
 use crate::datetime::interval_ops::{in_range, negate_for_subtraction, timestamp_plus};
 use crate::datetime::timestamp::{local_to_utc, to_civil, to_local};
@@ -45,7 +45,7 @@ fn timestamp_range_error() -> PgError {
 /// # Errors
 /// `22008` if the date is outside the range of timestamps.
 pub(crate) fn to_timestamp(days: i32) -> PgResult<i64> {
-    if exceeds_timestamp(days) { Err(timestamp_range_error()) } else { Ok(date_as_timestamp(days)) }
+    if is_beyond_timestamp_range(days) { Err(timestamp_range_error()) } else { Ok(date_as_timestamp(days)) }
 }
 
 /// Returns midnight of a date in the session's time zone.
@@ -113,7 +113,7 @@ fn timestamptz_timetz(ctx: &CallContext<'_>, value: TimestampTzArg) -> Option<Ti
 }
 
 fn time_timetz(ctx: &CallContext<'_>, time: TimeArg) -> TimeTz {
-    let (mut moment, _) = crate::datetime::zone::current_time(ctx.env);
+    let (mut moment, _) = crate::datetime::zone::transaction_local_time(ctx.env);
     moment.set_time(time.0);
     let offset_west_s = crate::datetime::zone::zone_offset_west(&ctx.env.settings().timezone, &moment);
     TimeTz { time_us: time.0, offset_west_s }
@@ -129,7 +129,7 @@ fn time_interval(time: TimeArg) -> Interval {
 
 /// Returns the time part of an interval in microseconds, ignoring days and months. Fails with the given message if the
 /// interval is infinite.
-fn time_part(span: Interval, error_message: &str) -> PgResult<i64> {
+fn interval_time_us(span: Interval, error_message: &str) -> PgResult<i64> {
     if span.is_infinite() {
         return Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, error_message));
     }
@@ -137,7 +137,7 @@ fn time_part(span: Interval, error_message: &str) -> PgResult<i64> {
 }
 
 fn interval_time(span: Interval) -> PgResult<TimeArg> {
-    Ok(TimeArg(time_part(span, "cannot convert infinite interval to time")?.rem_euclid(USECS_PER_DAY)))
+    Ok(TimeArg(interval_time_us(span, "cannot convert infinite interval to time")?.rem_euclid(USECS_PER_DAY)))
 }
 
 /// Implements the operator `date + time`.
@@ -154,7 +154,7 @@ fn date_plus_timetz(date: DateArg, time: TimeTz) -> PgResult<TimestampTzArg> {
     match date.0 {
         date::NEG_INFINITY => return Ok(TimestampTzArg(crate::datetime::timestamp::NEG_INFINITY)),
         date::POS_INFINITY => return Ok(TimestampTzArg(crate::datetime::timestamp::POS_INFINITY)),
-        days if exceeds_timestamp(days) => return Err(timestamp_range_error()),
+        days if is_beyond_timestamp_range(days) => return Err(timestamp_range_error()),
         _ => {}
     }
     let value =
@@ -168,12 +168,12 @@ fn date_plus_timetz(date: DateArg, time: TimeTz) -> PgResult<TimestampTzArg> {
 
 /// `time + interval`. The result wraps around at midnight.
 fn time_pl_interval(time: TimeArg, span: Interval) -> PgResult<TimeArg> {
-    let span_us = time_part(span, "cannot add infinite interval to time")?;
+    let span_us = interval_time_us(span, "cannot add infinite interval to time")?;
     Ok(TimeArg(time.0.wrapping_add(span_us).rem_euclid(USECS_PER_DAY)))
 }
 
 fn time_mi_interval(time: TimeArg, span: Interval) -> PgResult<TimeArg> {
-    let span_us = time_part(span, "cannot subtract infinite interval from time")?;
+    let span_us = interval_time_us(span, "cannot subtract infinite interval from time")?;
     Ok(TimeArg(time.0.wrapping_sub(span_us).rem_euclid(USECS_PER_DAY)))
 }
 

@@ -8,7 +8,7 @@ use crate::datetime::scan::{
     DateTimeError, DateWord, Field, FieldKind, Unit, date_word, parse_fraction, parse_fractional_second,
     parse_leading_int,
 };
-use crate::datetime::zone::{NamedZone, current_time, parse_numeric_zone, zone_offset_west};
+use crate::datetime::zone::{NamedZone, parse_numeric_zone, transaction_local_time, zone_offset_west};
 use crate::timezone::Zone;
 use crate::{DateOrder, Env};
 use redoubt_version::Behavior;
@@ -246,7 +246,7 @@ impl<'a> Decoder<'a> {
 
     /// Decodes a single number, whose meaning depends on the fields seen so far.
     fn decode_single_number(&mut self, text: &str, context: NumberContext) -> Result<u32, DateTimeError> {
-        number::decode_single(
+        number::decode_single_field(
             text,
             context,
             &mut self.civil,
@@ -496,7 +496,7 @@ impl<'a> Decoder<'a> {
         }
         let mut moment = self.civil;
         if self.seen_fields & seen::DATE == 0 {
-            let (now, _) = current_time(self.env);
+            let (now, _) = transaction_local_time(self.env);
             moment.set_date(now.julian_day());
         } else if !has_date && (self.seen_fields & seen::ZONE == 0 || self.pending_zone.is_some()) {
             return Err(DateTimeError::BadFormat);

@@ -180,7 +180,7 @@ fn zone_field(unit: Unit, west_s: i32) -> Option<ExtractedField> {
 }
 
 /// Extracts a field of an infinite value. Fields that increase monotonically are infinite, and cyclic fields are NULL.
-fn infinite_field(unit: Unit, negative: bool) -> Option<ExtractedField> {
+fn field_of_infinite_value(unit: Unit, negative: bool) -> Option<ExtractedField> {
     Some(match unit {
         Unit::Year
         | Unit::Decade
@@ -200,7 +200,7 @@ fn extract_timestamp_field(name: &str, value: i64, zone: Option<&Zone>) -> PgRes
     let Some(unit) = unit else { return Err(unknown_unit_error(&lower, type_name)) };
     let missing = || unsupported_unit_error(&lower, type_name);
     if is_infinite(value) {
-        return infinite_field(unit, value < 0).ok_or_else(missing);
+        return field_of_infinite_value(unit, value < 0).ok_or_else(missing);
     }
     if unit == Unit::Epoch {
         let usecs = i128::from(value) + i128::from(UNIX_TO_POSTGRES_EPOCH_S * USECS_PER_SEC);
@@ -250,7 +250,7 @@ fn extract_date(name: &str, value: DateArg) -> PgResult<Datum> {
         return Err(missing());
     }
     if date::is_infinite(value.0) {
-        return infinite_field(unit, value.0 < 0).ok_or_else(missing)?.into_numeric();
+        return field_of_infinite_value(unit, value.0 < 0).ok_or_else(missing)?.into_numeric();
     }
     let days = i64::from(value.0) + i64::from(POSTGRES_EPOCH_JDATE);
     let part = match unit {
@@ -331,7 +331,7 @@ fn extract_interval_field(name: &str, value: &Interval) -> PgResult<ExtractedFie
     Ok(match unit {
         _ if !value.is_infinite() => part,
         Unit::Hour | Unit::Day => ExtractedField::Infinite(value.months < 0),
-        _ => infinite_field(unit, value.months < 0).unwrap_or(ExtractedField::Null),
+        _ => field_of_infinite_value(unit, value.months < 0).unwrap_or(ExtractedField::Null),
     })
 }
 

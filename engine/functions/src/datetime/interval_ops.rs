@@ -107,7 +107,7 @@ pub(crate) fn mul(a: Interval, factor: f64) -> PgResult<Interval> {
     scale(a, |value| value * factor)
 }
 
-fn mul_reversed(factor: f64, a: Interval) -> PgResult<Interval> {
+fn float_mul_interval(factor: f64, a: Interval) -> PgResult<Interval> {
     mul(a, factor)
 }
 
@@ -414,7 +414,7 @@ fn avg_combine(a: &Datum, b: &Datum) -> PgResult<Datum> {
     Ok(pack_avg_state(add(sum1, sum2)?, add(count1, count2)?))
 }
 
-pub(crate) fn average(state: &Datum) -> PgResult<Option<Interval>> {
+pub(crate) fn average_from_state(state: &Datum) -> PgResult<Option<Interval>> {
     let (sum, count) = unpack_avg_state(state)?;
     if count.usecs == 0 { Ok(None) } else { div(sum, count.usecs as f64).map(Some) }
 }
@@ -438,7 +438,7 @@ builtins! {
     "interval_mi" = sub: 2;
     "interval_um" = negate: 1;
     "interval_mul" = mul: 2;
-    "mul_d_interval" = mul_reversed: 2;
+    "mul_d_interval" = float_mul_interval: 2;
     "interval_div" = div: 2;
     "interval_justify_hours" = justify_hours: 1;
     "interval_justify_days" = justify_days: 1;
@@ -455,5 +455,5 @@ builtins! {
     "interval_accum" = avg_accum: 2;
     "interval_accum_inv" = avg_accum_inverse: 2;
     "interval_combine" = avg_combine: 2;
-    "interval_avg" = average: 1;
+    "interval_avg" = average_from_state: 1;
 }

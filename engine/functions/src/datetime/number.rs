@@ -42,7 +42,7 @@ pub(crate) fn date_parts(text: &str) -> Result<Vec<&str>, DateTimeError> {
 ///
 /// # Errors
 /// Fails if the number is not valid as that field.
-pub(crate) fn decode_single(
+pub(crate) fn decode_single_field(
     text: &str,
     context: NumberContext,
     civil: &mut CivilTime,

@@ -74,7 +74,7 @@ fn timestamptz_scale(value: TimestampTzArg, typmod: i32) -> PgResult<TimestampTz
     apply_precision(value.0, typmod).map(TimestampTzArg)
 }
 
-fn shift_by_seconds(value: i64, west_s: i32) -> PgResult<i64> {
+fn local_to_utc_by_offset(value: i64, west_s: i32) -> PgResult<i64> {
     timestamp::check_range(value.checked_add(i64::from(west_s) * USECS_PER_SEC))
 }
 
@@ -84,7 +84,7 @@ fn timestamp_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampArg) -> PgR
         return Ok(TimestampTzArg(value.0));
     }
     let zone = lookup_named_zone(zone, ctx.env)?;
-    shift_by_seconds(value.0, zone.offset_west_at_local(&to_civil(value.0))).map(TimestampTzArg)
+    local_to_utc_by_offset(value.0, zone.offset_west_at_local(&to_civil(value.0))).map(TimestampTzArg)
 }
 
 /// `timestamptz AT TIME ZONE name`.
@@ -93,7 +93,7 @@ fn timestamptz_zone(ctx: &CallContext<'_>, zone: &str, value: TimestampTzArg) ->
         return Ok(TimestampArg(value.0));
     }
     let zone = lookup_named_zone(zone, ctx.env)?;
-    shift_by_seconds(value.0, -zone.offset_west_at_utc(value.0)).map(TimestampArg)
+    local_to_utc_by_offset(value.0, -zone.offset_west_at_utc(value.0)).map(TimestampArg)
 }
 
 /// `timetz AT TIME ZONE name`, using the zone's current offset.
@@ -129,14 +129,14 @@ fn timestamp_izone(ctx: &CallContext<'_>, zone: Interval, value: TimestampArg) -
     if is_infinite(value.0) {
         return Ok(TimestampTzArg(value.0));
     }
-    shift_by_seconds(value.0, interval_to_zone_offset(ctx, zone)?.wrapping_neg()).map(TimestampTzArg)
+    local_to_utc_by_offset(value.0, interval_to_zone_offset(ctx, zone)?.wrapping_neg()).map(TimestampTzArg)
 }
 
 fn timestamptz_izone(ctx: &CallContext<'_>, zone: Interval, value: TimestampTzArg) -> PgResult<TimestampArg> {
     if is_infinite(value.0) {
         return Ok(TimestampArg(value.0));
     }
-    shift_by_seconds(value.0, interval_to_zone_offset(ctx, zone)?).map(TimestampArg)
+    local_to_utc_by_offset(value.0, interval_to_zone_offset(ctx, zone)?).map(TimestampArg)
 }
 
 fn timetz_izone(ctx: &CallContext<'_>, zone: Interval, time: TimeTz) -> PgResult<TimeTz> {
@@ -316,7 +316,7 @@ fn make_timestamptz(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     timestamp::local_to_utc(local.0, &ctx.env.settings().timezone).map(Datum::TimestampTz)
 }
 
-fn make_timestamptz_at(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn make_timestamptz_in_zone(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let local = make_timestamp(
         arg(args, 0)?,
         arg(args, 1)?,
@@ -338,7 +338,7 @@ fn make_timestamptz_at(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
         }
         Err(_) => lookup_named_zone(zone, ctx.env)?.offset_west_at_local(&to_civil(local.0)),
     };
-    shift_by_seconds(local.0, west_s).map(Datum::TimestampTz)
+    local_to_utc_by_offset(local.0, west_s).map(Datum::TimestampTz)
 }
 
 fn make_interval(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -558,6 +558,6 @@ builtins! {
     "make_time" = make_time: 3;
     "make_timestamp" = make_timestamp: 6;
     "make_timestamptz" = make_timestamptz;
-    "make_timestamptz_at_timezone" = make_timestamptz_at;
+    "make_timestamptz_at_timezone" = make_timestamptz_in_zone;
     "make_interval" = make_interval;
 }

@@ -94,7 +94,7 @@ impl NamedZone {
 }
 
 /// Returns the transaction's start time in the session's time zone, and that zone's offset in seconds west of UTC.
-pub(crate) fn current_time(env: &dyn Env) -> (CivilTime, i32) {
+pub(crate) fn transaction_local_time(env: &dyn Env) -> (CivilTime, i32) {
     to_local(env.transaction_timestamp_us(), &env.settings().timezone)
 }
 

@@ -116,11 +116,11 @@ fn unary_plus<T>(a: T) -> T {
     a
 }
 
-fn abs4(a: f32) -> f32 {
+fn abs_float4(a: f32) -> f32 {
     a.abs()
 }
 
-fn abs8(a: f64) -> f64 {
+fn abs_float8(a: f64) -> f64 {
     a.abs()
 }
 
@@ -294,13 +294,13 @@ builtins! {
     "float8div" = div::<f64, f64, f64>: 2;
     "float4um" = neg::<f32>: 1;
     "float4up" = unary_plus::<f32>: 1;
-    "float4abs" = abs4: 1;
+    "float4abs" = abs_float4: 1;
     "float4larger" = larger::<f32>: 2;
     "float4smaller" = smaller::<f32>: 2;
     "in_range_float4_float8" = in_range::<f32>: 5;
     "float8um" = neg::<f64>: 1;
     "float8up" = unary_plus::<f64>: 1;
-    "float8abs" = abs8: 1;
+    "float8abs" = abs_float8: 1;
     "float8larger" = larger::<f64>: 2;
     "float8smaller" = smaller::<f64>: 2;
     "in_range_float8_float8" = in_range::<f64>: 5;

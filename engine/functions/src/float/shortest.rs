@@ -150,7 +150,7 @@ fn decimal_equals_binary(decimal: u64, scale: i32, mantissa: u64, exponent: i32)
 /// The fast path of float formatting: returns a decimal that parses back to `value`, if there is one with at most
 /// `certain` digits. Most user-entered values have one. Such a decimal is unique, and has too few bits to lie exactly
 /// halfway between two floats. `reads_back(digits, power)` tests whether `digits / power` equals `value`.
-fn short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool) -> Option<Decimal> {
+fn try_short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool) -> Option<Decimal> {
     let whole_bits = ((value.to_bits() >> 52) & 0x7FF) as i32 - 1022;
     // 77 / 256 is about the decimal logarithm of 2. A wrong guess only fails the tests below.
     let decimals = certain as i32 - 1 - ((whole_bits * 77) >> 8);
@@ -172,7 +172,8 @@ fn short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool
 /// The shortest decimal of a finite, non-zero `float8`.
 pub(crate) fn shortest_f64(value: f64) -> Decimal {
     let magnitude = value.abs();
-    if let Some(decimal) = short_decimal(value, f64::DIGITS, |digits, power| digits / power == magnitude) {
+    if let Some(decimal) = try_short_decimal(value, f64::DIGITS, |digits, power| digits / power == magnitude)
+    {
         return decimal;
     }
     let mut decimal = Decimal::parse(format_args!("{value:e}"));
@@ -190,7 +191,7 @@ pub(crate) fn shortest_f64(value: f64) -> Decimal {
 pub(crate) fn shortest_f32(value: f32) -> Decimal {
     let magnitude = value.abs();
     let reads_back = |digits: f64, power: f64| power <= 1e10 && digits as f32 / power as f32 == magnitude;
-    if let Some(decimal) = short_decimal(value.into(), f32::DIGITS, reads_back) {
+    if let Some(decimal) = try_short_decimal(value.into(), f32::DIGITS, reads_back) {
         return decimal;
     }
     let mut decimal = Decimal::parse(format_args!("{value:e}"));

@@ -5,7 +5,9 @@ use crate::collation::Collation;
 use crate::datetime::calendar::{day_of_week, day_of_year, iso_week, iso_week_to_julian};
 use crate::datetime::interval::IntervalFields;
 use crate::datetime::timestamp::{is_infinite, to_civil, to_local, to_unix_seconds};
-use crate::format::picture::{Case, Field, FieldPiece, Piece, ordinal_suffix, parse_datetime_picture_cached};
+use crate::format::picture::{
+    Field, FieldPiece, LetterCase, Piece, ordinal_suffix, parse_datetime_picture_cached,
+};
 use crate::locale::DateNames;
 use crate::{CallContext, Datum, Interval};
 use redoubt_error::{PgError, PgResult, code};
@@ -60,11 +62,11 @@ fn invalid_for_interval_error() -> PgError {
         .hint("Intervals are not tied to specific calendar dates.")
 }
 
-fn apply_case(text: &str, case: Case) -> String {
+fn apply_case(text: &str, case: LetterCase) -> String {
     match case {
-        Case::Upper => text.to_ascii_uppercase(),
-        Case::Lower => text.to_ascii_lowercase(),
-        Case::Title => text.to_string(),
+        LetterCase::Upper => text.to_ascii_uppercase(),
+        LetterCase::Lower => text.to_ascii_lowercase(),
+        LetterCase::Title => text.to_string(),
     }
 }
 
@@ -93,7 +95,7 @@ impl ToCharFields {
     fn format(&self, ctx: &CallContext<'_>, picture: &str) -> PgResult<Datum> {
         let mut out = String::with_capacity(picture.len() * 2);
         for piece in parse_datetime_picture_cached(picture)?.iter() {
-            crate::format::picture::check_interrupts(picture)?;
+            crate::format::picture::check_interrupts_if_long(picture)?;
             match piece {
                 Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c) => out.push(*c),
                 Piece::Field(field) => match localized_names(ctx, field)? {
@@ -111,9 +113,9 @@ impl ToCharFields {
             if matches!(piece.field, Field::Month | Field::Mon) { self.month - 1 } else { self.day_of_week };
         let name = names.get(at as usize).copied().unwrap_or_default();
         Ok(match piece.case {
-            Case::Upper => collation.upper(name),
-            Case::Lower => collation.lower(name),
-            Case::Title => collation.title_case(name),
+            LetterCase::Upper => collation.upper(name),
+            LetterCase::Lower => collation.lower(name),
+            LetterCase::Title => collation.title_case(name),
         })
     }
 
@@ -178,7 +180,7 @@ impl ToCharFields {
             Field::Hh12 => {
                 let hour = if self.hour % 12 == 0 { 12 } else { self.hour % 12 };
                 // The width is chosen by the sign of the full hour.
-                Self::write_number_in_width(piece, hour, if self.hour >= 0 { 2 } else { 3 }, out);
+                Self::write_number_sign_in_width(piece, hour, if self.hour >= 0 { 2 } else { 3 }, out);
             }
             Field::Hh24 => Self::write_number(piece, self.hour, 2, out),
             Field::Mi => Self::write_number(piece, int(self.minute), 2, out),
@@ -191,7 +193,7 @@ impl ToCharFields {
             Field::Us => Self::write_fraction(piece, self.usec, 6, out),
             Field::Ssss => {
                 let seconds = self.hour * 3600 + int(self.minute) * 60 + int(self.second);
-                Self::write_number_in_width(piece, seconds, 0, out);
+                Self::write_number_sign_in_width(piece, seconds, 0, out);
             }
             Field::Tz | Field::Tzh | Field::Tzm | Field::Of => self.write_zone_field(piece, out)?,
             Field::Month | Field::Mon => {
@@ -209,28 +211,28 @@ impl ToCharFields {
                 if short { out.push_str(&name) } else { Self::write_padded(piece, &name, 9, out) }
             }
             Field::Mm => Self::write_number(piece, int(self.month), 2, out),
-            Field::Ddd => Self::write_number_in_width(piece, int(self.day_of_year), 3, out),
-            Field::Dd => Self::write_number_in_width(piece, int(self.day), 2, out),
-            Field::Ww => Self::write_number_in_width(piece, int((self.day_of_year - 1) / 7 + 1), 2, out),
-            Field::W => Self::write_number_in_width(piece, int((self.day - 1) / 7 + 1), 0, out),
+            Field::Ddd => Self::write_number_sign_in_width(piece, int(self.day_of_year), 3, out),
+            Field::Dd => Self::write_number_sign_in_width(piece, int(self.day), 2, out),
+            Field::Ww => Self::write_number_sign_in_width(piece, int((self.day_of_year - 1) / 7 + 1), 2, out),
+            Field::W => Self::write_number_sign_in_width(piece, int((self.day - 1) / 7 + 1), 0, out),
             Field::D => {
                 self.reject_interval()?;
-                Self::write_number_in_width(piece, int(self.day_of_week + 1), 0, out);
+                Self::write_number_sign_in_width(piece, int(self.day_of_week + 1), 0, out);
             }
             Field::Id => {
                 self.reject_interval()?;
-                Self::write_number_in_width(
+                Self::write_number_sign_in_width(
                     piece,
                     int(if self.day_of_week == 0 { 7 } else { self.day_of_week }),
                     0,
                     out,
                 );
             }
-            Field::Iddd => Self::write_number_in_width(piece, int(self.iso_date_fields()?.2), 3, out),
-            Field::Iw => Self::write_number_in_width(piece, int(self.iso_date_fields()?.1), 2, out),
+            Field::Iddd => Self::write_number_sign_in_width(piece, int(self.iso_date_fields()?.2), 3, out),
+            Field::Iw => Self::write_number_sign_in_width(piece, int(self.iso_date_fields()?.1), 2, out),
             Field::Q => {
                 if self.month != 0 {
-                    Self::write_number_in_width(piece, int((self.month - 1) / 3 + 1), 0, out);
+                    Self::write_number_sign_in_width(piece, int((self.month - 1) / 3 + 1), 0, out);
                 }
             }
             Field::Cc => {
@@ -266,7 +268,7 @@ impl ToCharFields {
             Field::Rm => self.write_roman_month(piece, out),
             Field::J => {
                 let julian = crate::datetime::calendar::to_julian(self.year, self.month, self.day);
-                Self::write_number_in_width(piece, int(julian), 0, out);
+                Self::write_number_sign_in_width(piece, int(julian), 0, out);
             }
             Field::Fx => {}
         }
@@ -274,7 +276,7 @@ impl ToCharFields {
     }
 
     /// Like [`ToCharFields::write_number`], but `width` includes the sign.
-    fn write_number_in_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
+    fn write_number_sign_in_width(piece: &FieldPiece, value: i64, width: usize, out: &mut String) {
         let start = out.len();
         let width = if piece.is_fill_mode { 0 } else { width };
         write!(out, "{value:0width$}").expect("a String takes all writes");
@@ -286,7 +288,7 @@ impl ToCharFields {
 
     /// Writes fractional seconds, which are zero-padded even with FM.
     fn write_fraction(piece: &FieldPiece, value: i32, digits: usize, out: &mut String) {
-        Self::write_number_in_width(
+        Self::write_number_sign_in_width(
             &FieldPiece { is_fill_mode: false, ..*piece },
             i64::from(value),
             digits,
@@ -312,7 +314,7 @@ impl ToCharFields {
                 if let Some(zone) = &self.zone {
                     out.push_str(&apply_case(
                         &zone.abbreviation,
-                        if piece.case == Case::Lower { Case::Lower } else { Case::Title },
+                        if piece.case == LetterCase::Lower { LetterCase::Lower } else { LetterCase::Title },
                     ));
                 }
             }

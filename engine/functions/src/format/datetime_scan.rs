@@ -271,7 +271,7 @@ impl ParsedFields {
                 }
                 Piece::Field(_) if switches => exact = true,
                 Piece::Field(piece) => {
-                    read.check_convention(piece)?;
+                    read.check_date_convention(piece)?;
                     let slurp = piece.is_fill_mode || is_followed_by_non_digit(piece, pieces.get(at + 1));
                     match localized_names(ctx, piece)? {
                         Some((names, collation)) => {
@@ -296,7 +296,7 @@ impl ParsedFields {
         Ok(read)
     }
 
-    fn check_convention(&mut self, piece: &FieldPiece) -> PgResult<()> {
+    fn check_date_convention(&mut self, piece: &FieldPiece) -> PgResult<()> {
         use Field::*;
         let convention = match piece.field {
             Id | Iddd | Iw | Iyyy | Iyy | Iy | I => DateConvention::IsoWeek,

@@ -1,8 +1,8 @@
 //! `to_char` of numbers (PostgreSQL's src/backend/utils/adt/formatting.c, `NUM_processor`).
 
 use crate::args::builtins;
-use crate::format::number_picture::{Item, NumberPicture, SignPosition};
-use crate::format::picture::{Case, ordinal_suffix};
+use crate::format::number_picture::{NumberPatternItem, NumberPicture, SignPosition};
+use crate::format::picture::{LetterCase, ordinal_suffix};
 use crate::numeric::Numeric;
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
@@ -96,49 +96,54 @@ impl NumberWriter<'_> {
         self.last_kept_offset = Some(last);
     }
 
-    fn write_item(&mut self, item: Item) {
+    fn write_item(&mut self, item: NumberPatternItem) {
         let fill = self.picture.is_fill_mode;
         match item {
-            Item::NineDigit | Item::ZeroDigit | Item::DecimalPoint | Item::LocaleDecimalPoint => {
-                self.write_digit_position(item)
-            }
-            Item::Comma | Item::GroupSeparator => {
-                let separator = if item == Item::GroupSeparator { self.picture.group_separator } else { "," };
+            NumberPatternItem::NineDigit
+            | NumberPatternItem::ZeroDigit
+            | NumberPatternItem::DecimalPoint
+            | NumberPatternItem::LocaleDecimalPoint => self.write_digit_position(item),
+            NumberPatternItem::Comma | NumberPatternItem::GroupSeparator => {
+                let separator = if item == NumberPatternItem::GroupSeparator {
+                    self.picture.group_separator
+                } else {
+                    ","
+                };
                 if self.just_wrote_digit {
                     self.out.push_str(separator);
                 } else if !fill {
                     self.out.extend(separator.chars().map(|_| ' '));
                 }
             }
-            Item::Currency => self.out.push_str(self.picture.currency_symbol),
-            Item::Ordinal { is_lowercase } => {
+            NumberPatternItem::Currency => self.out.push_str(self.picture.currency_symbol),
+            NumberPatternItem::Ordinal { is_lowercase } => {
                 if self.picture.roman_is_lowercase.is_none()
                     && self.unsigned_text.first() != Some(&b'#')
                     && !self.negative
                     && !self.picture.has_decimal_point
                 {
                     let digits = String::from_utf8_lossy(self.unsigned_text);
-                    let case = if is_lowercase { Case::Lower } else { Case::Upper };
+                    let case = if is_lowercase { LetterCase::Lower } else { LetterCase::Upper };
                     self.out.push_str(ordinal_suffix(&digits, case));
                 }
             }
-            Item::Minus if self.negative => self.out.push('-'),
-            Item::Plus if !self.negative => self.out.push('+'),
-            Item::Minus | Item::Plus => {
+            NumberPatternItem::Minus if self.negative => self.out.push('-'),
+            NumberPatternItem::Plus if !self.negative => self.out.push('+'),
+            NumberPatternItem::Minus | NumberPatternItem::Plus => {
                 if !fill {
                     self.out.push(' ');
                 }
             }
-            Item::Sign => self.out.push(if self.negative { '-' } else { '+' }),
-            Item::Text(c) => self.out.push(c),
-            Item::Blank
-            | Item::Exponent
-            | Item::FillMode
-            | Item::AngleBrackets
-            | Item::Roman { .. }
-            | Item::LocaleSign
-            | Item::DecimalShift
-            | Item::Ignored => {}
+            NumberPatternItem::Sign => self.out.push(if self.negative { '-' } else { '+' }),
+            NumberPatternItem::Text(c) => self.out.push(c),
+            NumberPatternItem::Blank
+            | NumberPatternItem::Exponent
+            | NumberPatternItem::FillMode
+            | NumberPatternItem::AngleBrackets
+            | NumberPatternItem::Roman { .. }
+            | NumberPatternItem::LocaleSign
+            | NumberPatternItem::DecimalShift
+            | NumberPatternItem::Ignored => {}
         }
     }
 
@@ -155,7 +160,7 @@ impl NumberWriter<'_> {
         self.last_kept_offset.is_some_and(|at| self.unsigned_text[at] == b'.')
     }
 
-    fn write_digit_position(&mut self, item: Item) {
+    fn write_digit_position(&mut self, item: NumberPatternItem) {
         let picture = self.picture;
         self.just_wrote_digit = false;
         let begins = self.current_digit_position >= self.leading_padding
@@ -214,7 +219,7 @@ impl NumberWriter<'_> {
         }
     }
 
-    fn write_next_char(&mut self, item: Item) {
+    fn write_next_char(&mut self, item: NumberPatternItem) {
         let character = self.unsigned_text.get(self.text_offset).copied();
         match character {
             Some(b'.') => {
@@ -224,7 +229,7 @@ impl NumberWriter<'_> {
             }
             // FM drops everything after the last significant digit.
             _ if self.last_kept_offset.is_some_and(|last| self.text_offset > last)
-                && item != Item::ZeroDigit => {}
+                && item != NumberPatternItem::ZeroDigit => {}
             _ if self.is_zero_before_point() => {
                 if !self.picture.is_fill_mode {
                     self.out.push(' ');

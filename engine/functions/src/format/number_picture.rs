@@ -8,7 +8,7 @@ use redoubt_version::Behavior;
 /// One element of a numeric format picture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // Each is named as in the documentation's table.
-pub(crate) enum Item {
+pub(crate) enum NumberPatternItem {
     Comma,
     DecimalPoint,
     ZeroDigit,
@@ -37,20 +37,20 @@ pub(crate) enum Item {
     Text(char),
 }
 
-type KeywordEntry = (&'static str, Item);
+type KeywordEntry = (&'static str, NumberPatternItem);
 
 /// The pattern keywords. Each is listed before any keyword that is a prefix of it.
 #[rustfmt::skip]
 static KEYWORDS: &[KeywordEntry] = &[
-    (",", Item::Comma), (".", Item::DecimalPoint), ("0", Item::ZeroDigit), ("9", Item::NineDigit),
-    ("B", Item::Blank), ("C", Item::Ignored), ("D", Item::LocaleDecimalPoint), ("EEEE", Item::Exponent), ("FM", Item::FillMode),
-    ("G", Item::GroupSeparator), ("L", Item::Currency), ("MI", Item::Minus), ("PL", Item::Plus), ("PR", Item::AngleBrackets),
-    ("RN", Item::Roman { is_lowercase: false }), ("SG", Item::Sign), ("SP", Item::Ignored), ("S", Item::LocaleSign),
-    ("TH", Item::Ordinal { is_lowercase: false }), ("V", Item::DecimalShift),
-    ("b", Item::Blank), ("c", Item::Ignored), ("d", Item::LocaleDecimalPoint), ("eeee", Item::Exponent), ("fm", Item::FillMode),
-    ("g", Item::GroupSeparator), ("l", Item::Currency), ("mi", Item::Minus), ("pl", Item::Plus), ("pr", Item::AngleBrackets),
-    ("rn", Item::Roman { is_lowercase: true }), ("sg", Item::Sign), ("sp", Item::Ignored), ("s", Item::LocaleSign),
-    ("th", Item::Ordinal { is_lowercase: true }), ("v", Item::DecimalShift),
+    (",", NumberPatternItem::Comma), (".", NumberPatternItem::DecimalPoint), ("0", NumberPatternItem::ZeroDigit), ("9", NumberPatternItem::NineDigit),
+    ("B", NumberPatternItem::Blank), ("C", NumberPatternItem::Ignored), ("D", NumberPatternItem::LocaleDecimalPoint), ("EEEE", NumberPatternItem::Exponent), ("FM", NumberPatternItem::FillMode),
+    ("G", NumberPatternItem::GroupSeparator), ("L", NumberPatternItem::Currency), ("MI", NumberPatternItem::Minus), ("PL", NumberPatternItem::Plus), ("PR", NumberPatternItem::AngleBrackets),
+    ("RN", NumberPatternItem::Roman { is_lowercase: false }), ("SG", NumberPatternItem::Sign), ("SP", NumberPatternItem::Ignored), ("S", NumberPatternItem::LocaleSign),
+    ("TH", NumberPatternItem::Ordinal { is_lowercase: false }), ("V", NumberPatternItem::DecimalShift),
+    ("b", NumberPatternItem::Blank), ("c", NumberPatternItem::Ignored), ("d", NumberPatternItem::LocaleDecimalPoint), ("eeee", NumberPatternItem::Exponent), ("fm", NumberPatternItem::FillMode),
+    ("g", NumberPatternItem::GroupSeparator), ("l", NumberPatternItem::Currency), ("mi", NumberPatternItem::Minus), ("pl", NumberPatternItem::Plus), ("pr", NumberPatternItem::AngleBrackets),
+    ("rn", NumberPatternItem::Roman { is_lowercase: true }), ("sg", NumberPatternItem::Sign), ("sp", NumberPatternItem::Ignored), ("s", NumberPatternItem::LocaleSign),
+    ("th", NumberPatternItem::Ordinal { is_lowercase: true }), ("v", NumberPatternItem::DecimalShift),
 ];
 
 /// Whether the template pattern `S` puts the sign before or after the number.
@@ -65,7 +65,7 @@ pub(crate) enum SignPosition {
 /// A parsed numeric format picture: its items, and the options that they imply.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NumberPicture {
-    pub(crate) items: Vec<Item>,
+    pub(crate) items: Vec<NumberPatternItem>,
     /// The number of digits before the decimal point.
     pub(crate) integer_digits: usize,
     pub(crate) fraction_digits: usize,
@@ -105,7 +105,7 @@ impl NumberPicture {
         let mut parsed = NumberPicture::default();
         let mut rest = picture;
         while let Some(first) = rest.chars().next() {
-            super::picture::check_interrupts(rest)?;
+            super::picture::check_interrupts_if_long(rest)?;
             let begins = |word: &str| word.as_bytes()[0] == rest.as_bytes()[0] && rest.starts_with(word);
             if let Some((word, item)) = KEYWORDS.iter().find(|(word, _)| begins(word)) {
                 rest = &rest[word.len()..];
@@ -115,10 +115,10 @@ impl NumberPicture {
                 rest = parsed.parse_quoted_text(&rest[1..]);
             } else if rest.starts_with("\\\"") {
                 rest = &rest[2..];
-                parsed.items.push(Item::Text('"'));
+                parsed.items.push(NumberPatternItem::Text('"'));
             } else {
                 rest = &rest[first.len_utf8()..];
-                parsed.items.push(Item::Text(first));
+                parsed.items.push(NumberPatternItem::Text(first));
             }
         }
         let has_sign = parsed.has_locale_sign
@@ -128,7 +128,7 @@ impl NumberPicture {
         let has_layout = parsed.has_decimal_point
             || parsed.has_blank_pattern
             || parsed.has_decimal_shift
-            || parsed.items.contains(&Item::ZeroDigit);
+            || parsed.items.contains(&NumberPatternItem::ZeroDigit);
         if parsed.roman_is_lowercase.is_some()
             && (has_sign || has_layout)
             && Behavior::RomanNumeralInput.is_on()
@@ -137,7 +137,7 @@ impl NumberPicture {
                 .detail("\"RN\" may only be used together with \"FM\"."));
         }
         let locales = env.settings().locales;
-        parsed.decimal_point = if parsed.items.contains(&Item::LocaleDecimalPoint) {
+        parsed.decimal_point = if parsed.items.contains(&NumberPatternItem::LocaleDecimalPoint) {
             locales.numeric.decimal_point()
         } else {
             "."
@@ -152,19 +152,19 @@ impl NumberPicture {
         while let Some(c) = chars.next() {
             match c {
                 '"' => break,
-                '\\' => self.items.extend(chars.next().map(Item::Text)),
-                c => self.items.push(Item::Text(c)),
+                '\\' => self.items.extend(chars.next().map(NumberPatternItem::Text)),
+                c => self.items.push(NumberPatternItem::Text(c)),
             }
         }
         chars.as_str()
     }
 
-    fn record_item(&mut self, item: Item) -> PgResult<()> {
-        if self.has_exponent && item != Item::Exponent {
+    fn record_item(&mut self, item: NumberPatternItem) -> PgResult<()> {
+        if self.has_exponent && item != NumberPatternItem::Exponent {
             return Err(syntax_error("\"EEEE\" must be the last pattern used"));
         }
         match item {
-            Item::NineDigit => {
+            NumberPatternItem::NineDigit => {
                 if self.has_angle_brackets {
                     return Err(syntax_error("\"9\" must be ahead of \"PR\""));
                 }
@@ -176,7 +176,7 @@ impl NumberPicture {
                     self.integer_digits += 1;
                 }
             }
-            Item::ZeroDigit => {
+            NumberPatternItem::ZeroDigit => {
                 if self.has_angle_brackets {
                     return Err(syntax_error("\"0\" must be ahead of \"PR\""));
                 }
@@ -191,11 +191,11 @@ impl NumberPicture {
                 }
                 self.zero_padding_end = self.integer_digits + self.fraction_digits;
             }
-            Item::Blank => {
+            NumberPatternItem::Blank => {
                 self.has_blank_pattern |=
                     self.integer_digits == 0 && self.fraction_digits == 0 && !self.has_leading_zeros
             }
-            Item::LocaleDecimalPoint | Item::DecimalPoint => {
+            NumberPatternItem::LocaleDecimalPoint | NumberPatternItem::DecimalPoint => {
                 if self.has_decimal_point {
                     return Err(syntax_error("multiple decimal points"));
                 }
@@ -204,51 +204,51 @@ impl NumberPicture {
                 }
                 self.has_decimal_point = true;
             }
-            Item::FillMode => self.is_fill_mode = true,
-            Item::LocaleSign => self.record_locale_sign()?,
-            Item::Minus => {
+            NumberPatternItem::FillMode => self.is_fill_mode = true,
+            NumberPatternItem::LocaleSign => self.record_locale_sign()?,
+            NumberPatternItem::Minus => {
                 if self.has_locale_sign {
                     return Err(syntax_error("cannot use \"S\" and \"MI\" together"));
                 }
                 self.has_minus_sign = true;
             }
-            Item::Plus => {
+            NumberPatternItem::Plus => {
                 if self.has_locale_sign {
                     return Err(syntax_error("cannot use \"S\" and \"PL\" together"));
                 }
                 self.has_plus_sign = true;
             }
-            Item::Sign => {
+            NumberPatternItem::Sign => {
                 if self.has_locale_sign {
                     return Err(syntax_error("cannot use \"S\" and \"SG\" together"));
                 }
                 (self.has_minus_sign, self.has_plus_sign) = (true, true);
             }
-            Item::AngleBrackets => {
+            NumberPatternItem::AngleBrackets => {
                 if self.has_locale_sign || self.has_plus_sign || self.has_minus_sign {
                     return Err(syntax_error("cannot use \"PR\" and \"S\"/\"PL\"/\"MI\"/\"SG\" together"));
                 }
                 self.has_angle_brackets = true;
             }
-            Item::Roman { .. }
+            NumberPatternItem::Roman { .. }
                 if self.roman_is_lowercase.is_some() && Behavior::RomanNumeralInput.is_on() =>
             {
                 return Err(syntax_error("cannot use \"RN\" twice"));
             }
-            Item::Roman { is_lowercase } => self.roman_is_lowercase = Some(is_lowercase),
-            Item::DecimalShift => {
+            NumberPatternItem::Roman { is_lowercase } => self.roman_is_lowercase = Some(is_lowercase),
+            NumberPatternItem::DecimalShift => {
                 if self.has_decimal_point {
                     return Err(syntax_error("cannot use \"V\" and decimal point together"));
                 }
                 self.has_decimal_shift = true;
             }
-            Item::Exponent => self.record_exponent()?,
-            Item::Comma
-            | Item::GroupSeparator
-            | Item::Currency
-            | Item::Ordinal { .. }
-            | Item::Ignored
-            | Item::Text(_) => {}
+            NumberPatternItem::Exponent => self.record_exponent()?,
+            NumberPatternItem::Comma
+            | NumberPatternItem::GroupSeparator
+            | NumberPatternItem::Currency
+            | NumberPatternItem::Ordinal { .. }
+            | NumberPatternItem::Ignored
+            | NumberPatternItem::Text(_) => {}
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use crate::args::builtins;
 use crate::format::number::{ROMAN_WIDTH, roman_numeral};
-use crate::format::number_picture::{Item, NumberPicture, SignPosition};
+use crate::format::number_picture::{NumberPatternItem, NumberPicture, SignPosition};
 use crate::numeric::Numeric;
 use crate::numeric::io::{pack_typmod, parse};
 use crate::{CallContext, Datum};
@@ -49,24 +49,29 @@ impl NumberReader<'_> {
         }
     }
 
-    fn read_item(&mut self, item: Item) {
+    fn read_item(&mut self, item: NumberPatternItem) {
         match item {
-            Item::NineDigit | Item::ZeroDigit | Item::DecimalPoint | Item::LocaleDecimalPoint => {
+            NumberPatternItem::NineDigit
+            | NumberPatternItem::ZeroDigit
+            | NumberPatternItem::DecimalPoint
+            | NumberPatternItem::LocaleDecimalPoint => {
                 self.read_digit_or_point(item);
                 self.offset += 1;
             }
-            Item::Comma if self.next_text_is(",") => self.offset += 1,
-            Item::GroupSeparator if self.next_text_is(self.picture.group_separator) => {
+            NumberPatternItem::Comma if self.next_text_is(",") => self.offset += 1,
+            NumberPatternItem::GroupSeparator if self.next_text_is(self.picture.group_separator) => {
                 self.offset += self.picture.group_separator.len()
             }
-            Item::Currency => self.skip_text(self.picture.currency_symbol.chars().count()),
-            Item::Ordinal { .. } if self.sign != Some(b'-') && !self.picture.has_decimal_point => {
+            NumberPatternItem::Currency => self.skip_text(self.picture.currency_symbol.chars().count()),
+            NumberPatternItem::Ordinal { .. }
+                if self.sign != Some(b'-') && !self.picture.has_decimal_point =>
+            {
                 self.skip_text(2)
             }
-            Item::Minus | Item::Plus | Item::Sign => {
+            NumberPatternItem::Minus | NumberPatternItem::Plus | NumberPatternItem::Sign => {
                 let takes: &[u8] = match item {
-                    Item::Minus => b"-",
-                    Item::Plus => b"+",
+                    NumberPatternItem::Minus => b"-",
+                    NumberPatternItem::Plus => b"+",
                     _ => b"-+",
                 };
                 match self.peek().filter(|byte| takes.contains(byte)) {
@@ -77,20 +82,20 @@ impl NumberReader<'_> {
                     None => self.skip_text(1),
                 }
             }
-            Item::Text(_) => self.skip_char(),
+            NumberPatternItem::Text(_) => self.skip_char(),
             _ => {}
         }
     }
 
     /// Reads a digit or the decimal point, with an optional sign before or after it. The last character read is left
     /// unconsumed, and the caller must advance past it.
-    fn read_digit_or_point(&mut self, item: Item) {
+    fn read_digit_or_point(&mut self, item: NumberPatternItem) {
         if self.peek() == Some(b' ') {
             self.offset += 1;
         }
         let Some(byte) = self.peek() else { return };
         if self.sign.is_none()
-            && matches!(item, Item::NineDigit | Item::ZeroDigit)
+            && matches!(item, NumberPatternItem::NineDigit | NumberPatternItem::ZeroDigit)
             && self.integer_digits + self.fraction_digits == 0
         {
             let local = self.picture.has_locale_sign && self.picture.sign_position == SignPosition::Before;
@@ -185,7 +190,7 @@ fn to_number(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<Datum
         if reader.offset >= text.len() {
             break;
         }
-        if let Item::Roman { .. } = item {
+        if let NumberPatternItem::Roman { .. } = item {
             return read_roman(&reader.text[reader.offset..]);
         }
         reader.read_item(*item);

@@ -57,7 +57,7 @@ pub(crate) enum Field {
 
 /// The letter case in which a name is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Case {
+pub(crate) enum LetterCase {
     /// All upper case, as in `MONTH`.
     Upper,
     /// Only the first letter in upper case, as in `Month`.
@@ -85,7 +85,7 @@ pub(crate) struct FieldPiece {
     pub(crate) field: Field,
     /// The keyword, for error messages.
     pub(crate) name: &'static str,
-    pub(crate) case: Case,
+    pub(crate) case: LetterCase,
     /// Whether the field is numeric.
     pub(crate) is_numeric: bool,
     /// Whether the field has the `FM` (fill mode) prefix, which suppresses padding.
@@ -93,15 +93,15 @@ pub(crate) struct FieldPiece {
     /// Whether the field has the `TM` prefix, which selects names in the language of `lc_time`, without padding.
     pub(crate) is_localized: bool,
     /// The letter case of the ordinal suffix, if the field has one: upper case for `TH`, lower case for `th`.
-    pub(crate) ordinal_suffix_case: Option<Case>,
+    pub(crate) ordinal_suffix_case: Option<LetterCase>,
 }
 
-type KeywordEntry = (&'static str, Field, Case, bool);
+type KeywordEntry = (&'static str, Field, LetterCase, bool);
 
 /// The pattern keywords. Each is listed before any keyword that is a prefix of it.
 #[rustfmt::skip]
 static KEYWORDS: &[KeywordEntry] = {
-    use Case::{Lower, Title, Upper};
+    use LetterCase::{Lower, Title, Upper};
     use Field::*;
     &[
         ("A.D.", AdDots, Upper, false), ("A.M.", AmDots, Upper, false), ("AD", Ad, Upper, false),
@@ -140,7 +140,7 @@ static KEYWORDS: &[KeywordEntry] = {
 
 /// Checks for interrupts if `rest`, the unparsed part of a `to_char` format string, is long. Called once per parsed
 /// field or literal.
-pub(crate) fn check_interrupts(rest: &str) -> PgResult<()> {
+pub(crate) fn check_interrupts_if_long(rest: &str) -> PgResult<()> {
     if rest.len() > MAX_CACHED_PICTURE_BYTES { crate::interrupts::check() } else { Ok(()) }
 }
 
@@ -152,7 +152,7 @@ fn parse_datetime_picture(picture: &str) -> PgResult<Vec<Piece>> {
     let mut pieces = Vec::new();
     let mut rest = picture;
     while !rest.is_empty() {
-        check_interrupts(rest)?;
+        check_interrupts_if_long(rest)?;
         let (mut is_fill_mode, mut is_localized) = (false, false);
         // Only one prefix is recognized. A second one is literal text.
         match rest.get(..2) {
@@ -165,8 +165,8 @@ fn parse_datetime_picture(picture: &str) -> PgResult<Vec<Piece>> {
             rest = &after[name.len()..];
             let mut ordinal_suffix_case = None;
             match rest.get(..2) {
-                Some("TH") => ordinal_suffix_case = Some(Case::Upper),
-                Some("th") => ordinal_suffix_case = Some(Case::Lower),
+                Some("TH") => ordinal_suffix_case = Some(LetterCase::Upper),
+                Some("th") => ordinal_suffix_case = Some(LetterCase::Lower),
                 _ => {}
             }
             if ordinal_suffix_case.is_some() || rest.starts_with("SP") {
@@ -228,7 +228,7 @@ pub(crate) fn is_separator(c: char) -> bool {
 }
 
 /// Returns a number's English ordinal suffix, which depends on its last two digits.
-pub(crate) fn ordinal_suffix(digits: &str, case: Case) -> &'static str {
+pub(crate) fn ordinal_suffix(digits: &str, case: LetterCase) -> &'static str {
     let last = digits.as_bytes().last().copied().unwrap_or(b'0');
     let before = digits.len().checked_sub(2).map(|at| digits.as_bytes()[at]);
     let upper = match last {
@@ -239,7 +239,7 @@ pub(crate) fn ordinal_suffix(digits: &str, case: Case) -> &'static str {
         _ => "TH",
     };
     match (case, upper) {
-        (Case::Upper, upper) => upper,
+        (LetterCase::Upper, upper) => upper,
         (_, "ST") => "st",
         (_, "ND") => "nd",
         (_, "RD") => "rd",

@@ -102,7 +102,7 @@ impl Lseg {
         }
     }
 
-    fn line(self) -> PgResult<Line> {
+    fn to_line(self) -> PgResult<Line> {
         line_through(self.0[0], self.slope()?).map(Line)
     }
 
@@ -114,7 +114,7 @@ impl Lseg {
     /// Returns the intersection with a line. An intersection within the tolerance of an endpoint is snapped to that
     /// endpoint.
     fn line_intersection(self, line: Line) -> PgResult<Option<Point>> {
-        Ok(match self.line()?.intersection(line) {
+        Ok(match self.to_line()?.intersection(line) {
             Some(point) if self.contains_point(point)? => {
                 self.0.into_iter().find(|end| points_equal(*end, point)).or(Some(point))
             }
@@ -123,7 +123,7 @@ impl Lseg {
     }
 
     fn intersection(self, other: Lseg) -> PgResult<Option<Point>> {
-        Ok(match self.line_intersection(other.line()?)? {
+        Ok(match self.line_intersection(other.to_line()?)? {
             Some(point) if other.contains_point(point)? => Some(point),
             _ => None,
         })

@@ -23,7 +23,7 @@ impl GinClass for TsVectorOps {
     }
 
     fn is_exact(&self, value: &Datum) -> bool {
-        matches!(value, Datum::TsQuery(query) if query.0.as_ref().is_some_and(|node| tests_only_lexemes(node, 0)))
+        matches!(value, Datum::TsQuery(query) if query.0.as_ref().is_some_and(|node| depends_only_on_lexeme_presence(node, 0)))
     }
 }
 
@@ -49,11 +49,12 @@ fn required_keys(node: &Node, depth: usize) -> GinQuery {
     }
 }
 
-fn tests_only_lexemes(node: &Node, depth: usize) -> bool {
+fn depends_only_on_lexeme_presence(node: &Node, depth: usize) -> bool {
     match node {
         Node::Word(word) => word.weight_mask == 0,
         Node::Binary(BinaryOperator::And | BinaryOperator::Or, left, right) if depth < MAX_QUERY_DEPTH => {
-            tests_only_lexemes(left, depth + 1) && tests_only_lexemes(right, depth + 1)
+            depends_only_on_lexeme_presence(left, depth + 1)
+                && depends_only_on_lexeme_presence(right, depth + 1)
         }
         Node::Binary(..) | Node::Not(_) => false,
     }

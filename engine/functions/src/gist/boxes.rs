@@ -204,7 +204,7 @@ impl GistClass for BoxClass {
 mod tests {
     use super::*;
 
-    fn key(x: f64, y: f64, width: f64) -> Vec<u8> {
+    fn square_key(x: f64, y: f64, width: f64) -> Vec<u8> {
         let mut out = Vec::new();
         BoundingBox { high: [x + width, y + width], low: [x, y] }.write(&mut out);
         out
@@ -218,10 +218,10 @@ mod tests {
             ((state >> 33) % 20) as f64
         };
         for _ in 0..2000 {
-            let value = key(next(), next(), next() / 4.0);
+            let value = square_key(next(), next(), next() / 4.0);
             let mut around = value.clone();
-            BOX_CLASS.union_with(&mut around, &key(next(), next(), next() / 4.0));
-            let query = key(next(), next(), next() / 4.0);
+            BOX_CLASS.union_with(&mut around, &square_key(next(), next(), next() / 4.0));
+            let query = square_key(next(), next(), next() / 4.0);
             for strategy in (1..=12).chain([28, 29, 30, 48, 68]) {
                 if BOX_CLASS.consistent(&value, strategy, &query, true) {
                     assert!(BOX_CLASS.consistent(&around, strategy, &query, false), "strategy {strategy}");
@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn a_split_leaves_neither_side_empty() {
         for count in 2..30 {
-            let keys: Vec<Vec<u8>> = (0..count).map(|at| key(f64::from(at % 3), 5.0, 0.0)).collect();
+            let keys: Vec<Vec<u8>> = (0..count).map(|at| square_key(f64::from(at % 3), 5.0, 0.0)).collect();
             let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
             let sides = BOX_CLASS.pick_split(&keys);
             assert!(sides.contains(&true) && sides.contains(&false), "{count} keys");
@@ -241,9 +241,9 @@ mod tests {
     }
 
     #[test]
-    fn nan_is_found() {
-        let nan = key(f64::NAN, 1.0, 0.0);
-        let mut around = key(3.0, 1.0, 0.0);
+    fn key_with_nan_matches_queries() {
+        let nan = square_key(f64::NAN, 1.0, 0.0);
+        let mut around = square_key(3.0, 1.0, 0.0);
         BOX_CLASS.union_with(&mut around, &nan);
         for is_leaf in [true, false] {
             assert!(BOX_CLASS.consistent(&around, 6, &nan, is_leaf));

@@ -91,7 +91,7 @@ impl<'k> RangeKey<'k> {
 
     /// Returns the distance between the endpoints.
     fn width(self) -> f64 {
-        distance(self.lower, self.upper)
+        endpoint_distance(self.lower, self.upper)
     }
 }
 
@@ -103,7 +103,7 @@ fn endpoint_as_number(end: &[u8]) -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-fn distance(from: &[u8], to: &[u8]) -> f64 {
+fn endpoint_distance(from: &[u8], to: &[u8]) -> f64 {
     endpoint_as_number(to).saturating_sub(endpoint_as_number(from)) as f64
 }
 
@@ -194,7 +194,8 @@ impl GistClass for RangeClass {
         let (key, added) = (RangeKey::read(key), RangeKey::read(added));
         match (key.has_flag(FLAG_HAS_NON_EMPTY), added.has_flag(FLAG_HAS_NON_EMPTY)) {
             (true, true) => {
-                let grown = distance(added.lower, key.lower) + distance(key.upper, added.upper);
+                let grown =
+                    endpoint_distance(added.lower, key.lower) + endpoint_distance(key.upper, added.upper);
                 (grown, key.width())
             }
             (false, true) => (f64::MAX, 0.0),

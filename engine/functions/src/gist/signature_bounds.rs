@@ -29,8 +29,8 @@ impl SignatureBoundsClass {
         terms: &'static TermsClass,
         bytes: usize,
     ) -> Option<&'static dyn GistClass> {
-        static CLASSES: Mutex<Vec<&SignatureBoundsClass>> = Mutex::new(Vec::new());
-        let (mut made, signature_bytes) = (CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
+        static CACHED_CLASSES: Mutex<Vec<&SignatureBoundsClass>> = Mutex::new(Vec::new());
+        let (mut made, signature_bytes) = (CACHED_CLASSES.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
         let is_it = |made: &&&SignatureBoundsClass| {
             std::ptr::eq(made.bounds, bounds) && made.signature_bytes == signature_bytes
         };

@@ -245,7 +245,7 @@ fn image_cmp(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
 }
 
 /// Whether the result of [`image_cmp`] equals `ORDER` (if `IS` is true) or differs from it (if `IS` is false).
-fn image_test<const IS: bool, const ORDER: i32>(
+fn image_cmp_matches<const IS: bool, const ORDER: i32>(
     ctx: &CallContext<'_>,
     a: &RecordValue,
     b: &RecordValue,
@@ -336,11 +336,11 @@ builtins! {
     "record_gt" = record_gt: (ctx, 2);
     "record_ge" = record_ge: (ctx, 2);
     "btrecordcmp" = record_cmp: (ctx, 2);
-    "record_image_eq" = image_test::<true, 0>: (ctx, 2);
-    "record_image_ne" = image_test::<false, 0>: (ctx, 2);
-    "record_image_lt" = image_test::<true, -1>: (ctx, 2);
-    "record_image_ge" = image_test::<false, -1>: (ctx, 2);
-    "record_image_gt" = image_test::<true, 1>: (ctx, 2);
-    "record_image_le" = image_test::<false, 1>: (ctx, 2);
+    "record_image_eq" = image_cmp_matches::<true, 0>: (ctx, 2);
+    "record_image_ne" = image_cmp_matches::<false, 0>: (ctx, 2);
+    "record_image_lt" = image_cmp_matches::<true, -1>: (ctx, 2);
+    "record_image_ge" = image_cmp_matches::<false, -1>: (ctx, 2);
+    "record_image_gt" = image_cmp_matches::<true, 1>: (ctx, 2);
+    "record_image_le" = image_cmp_matches::<false, 1>: (ctx, 2);
     "btrecordimagecmp" = image_cmp: (ctx, 2);
 }

@@ -158,7 +158,7 @@ pub(super) fn write_json(
     crate::limits::check_growing_string(out.len())
 }
 
-fn separator(lines: bool) -> &'static str {
+fn item_separator(lines: bool) -> &'static str {
     if lines { ",\n " } else { "," }
 }
 
@@ -173,7 +173,7 @@ fn write_array(
     out.push('[');
     for at in 0..array.dims[level].len {
         if at > 0 {
-            out.push_str(separator(lines));
+            out.push_str(item_separator(lines));
         }
         if level + 1 < array.dims.len() {
             write_array(array, level + 1, elems, env, false, out)?;
@@ -195,7 +195,7 @@ fn write_row(record: &RecordValue, env: &dyn Env, lines: bool, out: &mut String)
             continue;
         }
         if !is_first {
-            out.push_str(separator(lines));
+            out.push_str(item_separator(lines));
         }
         is_first = false;
         write_string(&attr.name, out);
@@ -261,7 +261,7 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
                 return Ok(Jsonb::Array(Vec::new()));
             }
             crate::limits::check_jsonb_size(value.payload_bytes())?;
-            jsonb_array(&array, 0, &mut array.elems.iter(), env)
+            array_to_jsonb(&array, 0, &mut array.elems.iter(), env)
         }
         JsonTypeCategory::Composite => {
             let record = value.as_record()?;
@@ -281,7 +281,7 @@ pub(crate) fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResul
     }
 }
 
-fn jsonb_array(
+fn array_to_jsonb(
     array: &ArrayValue,
     level: usize,
     elems: &mut std::slice::Iter<'_, Datum>,
@@ -290,7 +290,7 @@ fn jsonb_array(
     let mut items = Vec::new();
     for _ in 0..array.dims[level].len {
         items.push(if level + 1 < array.dims.len() {
-            jsonb_array(array, level + 1, elems, env)?
+            array_to_jsonb(array, level + 1, elems, env)?
         } else {
             make_jsonb(elems.next().unwrap_or(&Datum::Null), array.elem_type, env)?
         });
@@ -298,7 +298,7 @@ fn jsonb_array(
     Jsonb::array(items)
 }
 
-fn json_from_arg(ctx: &CallContext<'_>, args: &[Datum], lines: bool) -> PgResult<Datum> {
+fn arg_to_json(ctx: &CallContext<'_>, args: &[Datum], lines: bool) -> PgResult<Datum> {
     let mut out = String::with_capacity(256);
     write_json(
         arg(args, 0)?,
@@ -315,11 +315,11 @@ pub(super) fn undetermined_type_error() -> PgError {
 }
 
 pub(crate) fn to_json(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    json_from_arg(ctx, args, false)
+    arg_to_json(ctx, args, false)
 }
 
 fn to_json_with_line_feeds(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    json_from_arg(ctx, args, arg(args, 1)?)
+    arg_to_json(ctx, args, arg(args, 1)?)
 }
 
 pub(super) fn to_jsonb(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Jsonb> {
@@ -422,11 +422,11 @@ pub(crate) fn jsonb_array_from_values(ctx: &CallContext<'_>, values: &[(Datum, O
     Jsonb::array(items.collect::<PgResult<_>>()?).map(Jsonb::into_datum)
 }
 
-fn empty_array() -> &'static str {
+fn empty_json_array() -> &'static str {
     "[]"
 }
 
-fn empty_object() -> &'static str {
+fn empty_json_object() -> &'static str {
     "{}"
 }
 
@@ -526,9 +526,9 @@ builtins! {
     "row_to_json_pretty" = to_json_with_line_feeds;
     "to_jsonb" = to_jsonb_call;
     "json_build_object" = build_object;
-    "json_build_object_noargs" = empty_object: 0;
+    "json_build_object_noargs" = empty_json_object: 0;
     "json_build_array" = build_array;
-    "json_build_array_noargs" = empty_array: 0;
+    "json_build_array_noargs" = empty_json_array: 0;
     "jsonb_build_object" = build_jsonb_object;
     "jsonb_build_object_noargs" = empty_jsonb_object: 0;
     "jsonb_build_array" = build_jsonb_array;

@@ -65,34 +65,34 @@ impl Node {
     }
 }
 
-fn parse_decoded(text: &str) -> PgResult<Node> {
+fn parse_decoding_escapes(text: &str) -> PgResult<Node> {
     parse(text, EscapeMode::Decode)
 }
 
 fn json_field(text: &str, key: &str) -> PgResult<Option<String>> {
-    Ok(parse_decoded(text)?.member(key).map(|node| node.source_text(text).to_owned()))
+    Ok(parse_decoding_escapes(text)?.member(key).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_field_text(text: &str, key: &str) -> PgResult<Option<String>> {
-    Ok(parse_decoded(text)?.member(key).and_then(|node| node.as_text(text)))
+    Ok(parse_decoding_escapes(text)?.member(key).and_then(|node| node.as_text(text)))
 }
 
 fn json_element(text: &str, index: i32) -> PgResult<Option<String>> {
-    Ok(parse_decoded(text)?.element(index.into()).map(|node| node.source_text(text).to_owned()))
+    Ok(parse_decoding_escapes(text)?.element(index.into()).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_element_text(text: &str, index: i32) -> PgResult<Option<String>> {
-    Ok(parse_decoded(text)?.element(index.into()).and_then(|node| node.as_text(text)))
+    Ok(parse_decoding_escapes(text)?.element(index.into()).and_then(|node| node.as_text(text)))
 }
 
 fn json_path(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
     let Some(steps) = path_steps(steps)? else { return Ok(None) };
-    Ok(parse_decoded(text)?.at_path(&steps).map(|node| node.source_text(text).to_owned()))
+    Ok(parse_decoding_escapes(text)?.at_path(&steps).map(|node| node.source_text(text).to_owned()))
 }
 
 fn json_path_text(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
     let Some(steps) = path_steps(steps)? else { return Ok(None) };
-    Ok(parse_decoded(text)?.at_path(&steps).and_then(|node| node.as_text(text)))
+    Ok(parse_decoding_escapes(text)?.at_path(&steps).and_then(|node| node.as_text(text)))
 }
 
 fn jsonb_field(value: &JsonbValue, key: &str) -> Option<Jsonb> {
@@ -167,7 +167,7 @@ fn json_typeof(text: &str) -> PgResult<&'static str> {
 }
 
 fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    fn write(node: &Node, text: &str, in_arrays: bool, out: &mut String) {
+    fn write_without_nulls(node: &Node, text: &str, in_arrays: bool, out: &mut String) {
         match &node.kind {
             NodeKind::Array(items) => {
                 out.push('[');
@@ -176,7 +176,7 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
                     if at > 0 {
                         out.push(',');
                     }
-                    write(item, text, in_arrays, out);
+                    write_without_nulls(item, text, in_arrays, out);
                 }
                 out.push(']');
             }
@@ -189,7 +189,7 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
                     }
                     crate::json::text::write_string(key, out);
                     out.push(':');
-                    write(value, text, in_arrays, out);
+                    write_without_nulls(value, text, in_arrays, out);
                 }
                 out.push('}');
             }
@@ -198,7 +198,12 @@ fn json_strip_nulls(_: &crate::CallContext<'_>, args: &[Datum]) -> PgResult<Datu
         }
     }
     let (text, mut out) = (args[0].as_str()?, String::new());
-    write(&parse_decoded(text)?, text, matches!(args, [_, Datum::Bool(true)]), &mut out);
+    write_without_nulls(
+        &parse_decoding_escapes(text)?,
+        text,
+        matches!(args, [_, Datum::Bool(true)]),
+        &mut out,
+    );
     Ok(Datum::text(out))
 }
 
@@ -225,7 +230,7 @@ fn text_datum(text: Option<String>) -> Datum {
 }
 
 fn json_members(text: &str) -> PgResult<Vec<(String, Node)>> {
-    match parse_decoded(text)?.kind {
+    match parse_decoding_escapes(text)?.kind {
         NodeKind::Object(members) => Ok(members),
         NodeKind::Array(_) => Err(invalid_parameter_error("cannot deconstruct an array as an object")),
         _ => Err(invalid_parameter_error("cannot deconstruct a scalar")),
@@ -247,7 +252,7 @@ fn json_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     key_value_rows(members.map(|(key, node)| [Datum::text(key), text_datum(node.as_text(text))]), types::TEXT)
 }
 
-fn jsonb_members<'a>(args: &'a [Datum], function: &str) -> PgResult<&'a [(Box<str>, Jsonb)]> {
+fn jsonb_object_arg<'a>(args: &'a [Datum], function: &str) -> PgResult<&'a [(Box<str>, Jsonb)]> {
     match arg::<&Jsonb>(args, 0)? {
         Jsonb::Object(members) => Ok(members),
         _ => Err(invalid_parameter_error(format!("cannot call {function} on a non-object"))),
@@ -255,7 +260,7 @@ fn jsonb_members<'a>(args: &'a [Datum], function: &str) -> PgResult<&'a [(Box<st
 }
 
 fn jsonb_each(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let members = jsonb_members(args, "jsonb_each")?.iter();
+    let members = jsonb_object_arg(args, "jsonb_each")?.iter();
     key_value_rows(
         members.map(|(key, value)| [Datum::text(&**key), value.clone().into_datum()]),
         types::JSONB,
@@ -263,7 +268,7 @@ fn jsonb_each(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 fn jsonb_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let members = jsonb_members(args, "jsonb_each_text")?.iter();
+    let members = jsonb_object_arg(args, "jsonb_each_text")?.iter();
     key_value_rows(
         members.map(|(key, value)| [Datum::text(&**key), text_datum(value.as_text())]),
         types::TEXT,
@@ -271,7 +276,7 @@ fn jsonb_each_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 fn json_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    match parse_decoded(arg(args, 0)?)?.kind {
+    match parse_decoding_escapes(arg(args, 0)?)?.kind {
         NodeKind::Object(members) => collect_rows(members.into_iter().map(|(key, _)| Datum::text(key))),
         NodeKind::Array(_) => Err(invalid_parameter_error("cannot call json_object_keys on an array")),
         _ => Err(invalid_parameter_error("cannot call json_object_keys on a scalar")),
@@ -287,7 +292,7 @@ fn jsonb_object_keys(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 fn json_items(text: &str, function: &str) -> PgResult<Vec<Node>> {
-    match parse_decoded(text)?.kind {
+    match parse_decoding_escapes(text)?.kind {
         NodeKind::Array(items) => Ok(items),
         NodeKind::Object(_) => Err(invalid_parameter_error(format!("cannot call {function} on a non-array"))),
         _ => Err(invalid_parameter_error(format!("cannot call {function} on a scalar"))),
@@ -306,7 +311,7 @@ fn json_array_elements_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Row
     collect_rows(items.iter().map(|node| text_datum(node.as_text(text))))
 }
 
-fn jsonb_items(args: &[Datum]) -> PgResult<&[Jsonb]> {
+fn jsonb_array_arg(args: &[Datum]) -> PgResult<&[Jsonb]> {
     match arg::<&Jsonb>(args, 0)? {
         Jsonb::Array(items) => Ok(items),
         Jsonb::Object(_) => Err(invalid_parameter_error("cannot extract elements from an object")),
@@ -315,11 +320,11 @@ fn jsonb_items(args: &[Datum]) -> PgResult<&[Jsonb]> {
 }
 
 fn jsonb_array_elements(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    collect_rows(jsonb_items(args)?.iter().map(|item| item.clone().into_datum()))
+    collect_rows(jsonb_array_arg(args)?.iter().map(|item| item.clone().into_datum()))
 }
 
 fn jsonb_array_elements_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    collect_rows(jsonb_items(args)?.iter().map(|item| text_datum(item.as_text())))
+    collect_rows(jsonb_array_arg(args)?.iter().map(|item| text_datum(item.as_text())))
 }
 
 builtins! {

@@ -16,7 +16,7 @@ enum JsonSource<'a> {
 }
 
 /// The structural kind of a JSON value.
-enum Shape<'a> {
+enum JsonShape<'a> {
     Null,
     Scalar,
     Array(Vec<JsonSource<'a>>),
@@ -28,21 +28,21 @@ fn invalid_parameter_error(message: impl Into<String>) -> PgError {
 }
 
 impl<'a> JsonSource<'a> {
-    fn shape(self) -> Shape<'a> {
+    fn shape(self) -> JsonShape<'a> {
         match self {
             JsonSource::Json(node, text) => match &node.kind {
-                NodeKind::Null => Shape::Null,
+                NodeKind::Null => JsonShape::Null,
                 NodeKind::Array(items) => {
-                    Shape::Array(items.iter().map(|item| JsonSource::Json(item, text)).collect())
+                    JsonShape::Array(items.iter().map(|item| JsonSource::Json(item, text)).collect())
                 }
-                NodeKind::Object(_) => Shape::Object,
-                _ => Shape::Scalar,
+                NodeKind::Object(_) => JsonShape::Object,
+                _ => JsonShape::Scalar,
             },
             JsonSource::Jsonb(value) => match value {
-                Jsonb::Null => Shape::Null,
-                Jsonb::Array(items) => Shape::Array(items.iter().map(JsonSource::Jsonb).collect()),
-                Jsonb::Object(_) => Shape::Object,
-                _ => Shape::Scalar,
+                Jsonb::Null => JsonShape::Null,
+                Jsonb::Array(items) => JsonShape::Array(items.iter().map(JsonSource::Jsonb).collect()),
+                Jsonb::Object(_) => JsonShape::Object,
+                _ => JsonShape::Scalar,
             },
         }
     }
@@ -111,7 +111,7 @@ fn populate_field(
     let Some(info) = env.type_info(column.type_oid)? else {
         return Err(PgError::internal(format!("cache lookup failed for type {}", column.type_oid)));
     };
-    let source = source.filter(|source| !matches!(source.shape(), Shape::Null));
+    let source = source.filter(|source| !matches!(source.shape(), JsonShape::Null));
     let is_composite = |oid: Oid, typtype: char| typtype == 'c' || oid == types::RECORD;
     if info.typtype == 'd' {
         let value = match source {
@@ -194,8 +194,10 @@ impl ArrayPopulator<'_> {
 
     /// Reads the array at a one-based nesting level.
     fn read_level(&mut self, source: JsonSource<'_>, level: usize) -> PgResult<()> {
-        let Shape::Array(items) = source.shape() else { return Err(self.expected_array_error(level - 1)) };
-        let is_innermost = !items.first().is_some_and(|item| matches!(item.shape(), Shape::Array(_)));
+        let JsonShape::Array(items) = source.shape() else {
+            return Err(self.expected_array_error(level - 1));
+        };
+        let is_innermost = !items.first().is_some_and(|item| matches!(item.shape(), JsonShape::Array(_)));
         if self.dims.is_empty() && is_innermost {
             self.dims = vec![None; level];
             self.element_counts = vec![0; level];
@@ -246,8 +248,10 @@ fn populate_row(
     env: &dyn Env,
 ) -> PgResult<Datum> {
     match source.shape() {
-        Shape::Object => {}
-        Shape::Array(_) => return Err(invalid_parameter_error("cannot call populate_composite on an array")),
+        JsonShape::Object => {}
+        JsonShape::Array(_) => {
+            return Err(invalid_parameter_error("cannot call populate_composite on an array"));
+        }
         _ => return Err(invalid_parameter_error("cannot call populate_composite on a scalar")),
     }
     let former = base_row.map(|former| former.convert_to(desc, env)).transpose()?;
@@ -277,7 +281,7 @@ struct RowType {
     domain: Option<Oid>,
 }
 
-fn row_type_from_query(ctx: &CallContext<'_>, function: &str) -> PgResult<RowType> {
+fn row_type_from_column_defs(ctx: &CallContext<'_>, function: &str) -> PgResult<RowType> {
     match ctx.result_desc {
         Some(desc) => Ok(RowType { oid: types::RECORD, desc: desc.clone(), domain: None }),
         None => Err(PgError::new(
@@ -332,7 +336,7 @@ fn row_type_from_argument(ctx: &CallContext<'_>, former: &Datum, function: &str)
                 check_column_definitions(&record.desc, ctx)?;
                 Ok(RowType { oid: record.type_oid, desc: record.desc.clone(), domain })
             }
-            _ => row_type_from_query(ctx, function),
+            _ => row_type_from_column_defs(ctx, function),
         };
     }
     if ctx.env.type_info(oid)?.is_none_or(|info| info.typtype != 'c') {
@@ -375,7 +379,7 @@ fn populate_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgR
 }
 
 fn to_record(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Datum> {
-    let row = row_type_from_query(ctx, function)?;
+    let row = row_type_from_column_defs(ctx, function)?;
     with_source(arg(args, 0)?, |source| row.build_row(source, &Datum::Null, ctx.env))
 }
 
@@ -389,8 +393,8 @@ fn rows_from_json_array(
 ) -> PgResult<Rows> {
     let values = with_source(value, |source| {
         let items = match source.shape() {
-            Shape::Array(items) => items,
-            Shape::Object if matches!(source, JsonSource::Json(..)) => {
+            JsonShape::Array(items) => items,
+            JsonShape::Object if matches!(source, JsonSource::Json(..)) => {
                 return Err(invalid_parameter_error(format!("cannot call {function} on an object")));
             }
             _ if matches!(source, JsonSource::Json(..)) => {
@@ -399,7 +403,7 @@ fn rows_from_json_array(
             _ => return Err(invalid_parameter_error(format!("cannot call {function} on a non-array"))),
         };
         let make = |item: JsonSource<'_>| match item.shape() {
-            Shape::Object => row.build_row(item, former, ctx.env),
+            JsonShape::Object => row.build_row(item, former, ctx.env),
             _ => Err(invalid_parameter_error(format!("argument of {function} must be an array of objects"))),
         };
         items.into_iter().map(make).collect::<PgResult<Vec<_>>>()
@@ -417,7 +421,7 @@ fn populate_recordset(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> 
 }
 
 fn to_recordset(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Rows> {
-    let row = row_type_from_query(ctx, function)?;
+    let row = row_type_from_column_defs(ctx, function)?;
     rows_from_json_array(ctx, &row, &Datum::Null, arg(args, 0)?, function)
 }
 

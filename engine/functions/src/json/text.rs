@@ -62,12 +62,12 @@ fn escape(mut text: &str, mut write: impl FnMut(&str)) {
 
 /// Appends a `jsonb` on one line.
 pub(crate) fn write_jsonb(value: &Jsonb, out: &mut Vec<u8>) {
-    write(value, None, out);
+    write_value(value, None, out);
 }
 
 /// Appends a `jsonb` with one member or element on each line (`jsonb_pretty`).
 pub(crate) fn write_pretty(value: &Jsonb, out: &mut Vec<u8>) {
-    write(value, Some(0), out);
+    write_value(value, Some(0), out);
 }
 
 /// Returns the bytes of line breaks and indentation that [`write_pretty`] adds to a value at a level. This grows with
@@ -92,7 +92,7 @@ fn write_newline_and_indent(level: Option<usize>, out: &mut Vec<u8>) {
     }
 }
 
-fn write(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
+fn write_value(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
     let inner = level.map(|level| level + 1);
     let separator = if level.is_some() { "," } else { ", " };
     match value {
@@ -107,7 +107,7 @@ fn write(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
                     out.extend_from_slice(separator.as_bytes());
                 }
                 write_newline_and_indent(inner, out);
-                write(item, inner, out);
+                write_value(item, inner, out);
             }
             write_newline_and_indent(level, out);
             out.push(b']');
@@ -121,7 +121,7 @@ fn write(value: &Jsonb, level: Option<usize>, out: &mut Vec<u8>) {
                 write_newline_and_indent(inner, out);
                 write_utf8(key.as_bytes(), out);
                 out.extend_from_slice(b": ");
-                write(item, inner, out);
+                write_value(item, inner, out);
             }
             write_newline_and_indent(level, out);
             out.push(b'}');

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use crate::{Datum, PlainEnv, io, types};
 
-    fn json(text: &str) -> Jsonb {
+    fn parse_jsonb(text: &str) -> Jsonb {
         match io::input(types::JSONB, -1, text, &PlainEnv::default()) {
             Ok(Datum::Jsonb(value)) => Jsonb::clone(&value),
             other => panic!("{other:?}"),
@@ -117,7 +117,7 @@ mod tests {
         let check = |old: Option<&str>, path: &[&str], expect: Result<&str, &str>| {
             let path: Vec<String> = path.iter().map(|step| (*step).to_string()).collect();
             let index = path_index(&path[0]).is_some();
-            let result = assign_jsonb(old.map(json).as_ref(), &path, index, json("7"));
+            let result = assign_jsonb(old.map(parse_jsonb).as_ref(), &path, index, parse_jsonb("7"));
             let text = result.map(|value| {
                 let datum = value.into_datum();
                 io::output_string(&datum, types::JSONB, &PlainEnv::default()).expect("it prints")

@@ -70,7 +70,7 @@ fn check_one_dimension(path: &ArrayValue) -> PgResult<()> {
 
 /// What to do at the end of a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+enum EditAction {
     Delete,
     /// Replace the existing value.
     Replace,
@@ -80,10 +80,10 @@ enum Change {
     InsertAfter,
 }
 
-impl Change {
+impl EditAction {
     /// Whether this change adds the key or element named by the path's last step if it does not exist.
     fn creates_missing(self) -> bool {
-        !matches!(self, Change::Delete | Change::Replace)
+        !matches!(self, EditAction::Delete | EditAction::Replace)
     }
 }
 
@@ -91,7 +91,7 @@ impl Change {
 struct PathEdit<'a> {
     path: &'a [Option<&'a str>],
     new_value: &'a Jsonb,
-    change: Change,
+    change: EditAction,
 }
 
 impl PathEdit<'_> {
@@ -99,7 +99,7 @@ impl PathEdit<'_> {
         level + 1 == self.path.len()
     }
 
-    fn step(&self, level: usize) -> PgResult<&str> {
+    fn path_step(&self, level: usize) -> PgResult<&str> {
         self.path[level].ok_or_else(|| {
             let message = format!("path element at position {} is null", level + 1);
             PgError::new(code::NULL_VALUE_NOT_ALLOWED, message)
@@ -107,7 +107,7 @@ impl PathEdit<'_> {
     }
 
     fn apply(&self, value: &Jsonb, level: usize) -> PgResult<Jsonb> {
-        let step = self.step(level)?;
+        let step = self.path_step(level)?;
         match value {
             Jsonb::Object(members) => self.apply_to_object(members, step, level),
             Jsonb::Array(items) => self.apply_to_array(items, step, level),
@@ -120,11 +120,11 @@ impl PathEdit<'_> {
         match members.binary_search_by(|(key, _)| key_order(key, step)) {
             Ok(at) if !self.is_last_step(level) => members[at].1 = self.apply(&members[at].1, level + 1)?,
             Ok(at) => match self.change {
-                Change::InsertBefore | Change::InsertAfter => {
+                EditAction::InsertBefore | EditAction::InsertAfter => {
                     return Err(invalid_parameter_error("cannot replace existing key")
                         .hint("Try using the function jsonb_set to replace key value."));
                 }
-                Change::Delete => drop(members.remove(at)),
+                EditAction::Delete => drop(members.remove(at)),
                 _ => members[at].1 = self.new_value.clone(),
             },
             Err(at) if self.is_last_step(level) && self.change.creates_missing() => {
@@ -168,9 +168,9 @@ impl PathEdit<'_> {
 
     fn apply_at_index(&self, items: &mut Vec<Jsonb>, at: usize) {
         match self.change {
-            Change::Delete => drop(items.remove(at)),
-            Change::InsertBefore => items.insert(at, self.new_value.clone()),
-            Change::InsertAfter => items.insert(at + 1, self.new_value.clone()),
+            EditAction::Delete => drop(items.remove(at)),
+            EditAction::InsertBefore => items.insert(at, self.new_value.clone()),
+            EditAction::InsertAfter => items.insert(at + 1, self.new_value.clone()),
             _ => items[at] = self.new_value.clone(),
         }
     }
@@ -187,7 +187,7 @@ fn edit_at_path(
     value: &Jsonb,
     path: &ArrayValue,
     new_value: &Jsonb,
-    change: Change,
+    change: EditAction,
     verb: &str,
 ) -> PgResult<Jsonb> {
     let path = path_steps(path)?;
@@ -206,15 +206,27 @@ fn edit_at_path(
 }
 
 fn delete_path(value: &Jsonb, path: &ArrayValue) -> PgResult<Jsonb> {
-    edit_at_path(value, path, &Jsonb::Null, Change::Delete, "delete")
+    edit_at_path(value, path, &Jsonb::Null, EditAction::Delete, "delete")
 }
 
 fn set(value: &Jsonb, path: &ArrayValue, new: &Jsonb, create: bool) -> PgResult<Jsonb> {
-    edit_at_path(value, path, new, if create { Change::ReplaceOrCreate } else { Change::Replace }, "set")
+    edit_at_path(
+        value,
+        path,
+        new,
+        if create { EditAction::ReplaceOrCreate } else { EditAction::Replace },
+        "set",
+    )
 }
 
 fn insert(value: &Jsonb, path: &ArrayValue, new: &Jsonb, after: bool) -> PgResult<Jsonb> {
-    edit_at_path(value, path, new, if after { Change::InsertAfter } else { Change::InsertBefore }, "set")
+    edit_at_path(
+        value,
+        path,
+        new,
+        if after { EditAction::InsertAfter } else { EditAction::InsertBefore },
+        "set",
+    )
 }
 
 /// `jsonb_set_lax`, whose last argument says how to treat a NULL new value. It is not strict.

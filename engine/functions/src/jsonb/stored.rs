@@ -178,7 +178,7 @@ impl<'a> StoredEntry<'a> {
             ENTRY_STRING => self.bytes.is_ascii() || std::str::from_utf8(self.bytes).is_ok(),
             ENTRY_NUMBER => {
                 let (_, sign, scale, digits) = self.numeric_fields()?;
-                Numeric::malformed_field(sign, scale, digits).is_none()
+                Numeric::invalid_field_name(sign, scale, digits).is_none()
             }
             ENTRY_FALSE | ENTRY_TRUE | ENTRY_NULL => true,
             _ => depth <= MAX_DEPTH && self.container()?.validate(depth).is_some(),

@@ -51,7 +51,7 @@ impl Conversion {
         )
     }
 
-    fn wrong_item_error<T>(self, code: SqlState, what: &str) -> PathResult<T> {
+    fn wrong_item_type_error<T>(self, code: SqlState, what: &str) -> PathResult<T> {
         suppressible_error(
             code,
             format!("jsonpath item method .{}() can only be applied to a {what}", self.name),
@@ -85,11 +85,13 @@ impl<'a> Evaluation<'a, '_> {
             (_, Jsonb::String(text)) if method.is_datetime() && is_plain => {
                 return Ok(Item::from_datetime(self.convert_to_datetime(method, modifiers, text)?)?);
             }
-            _ if method.is_datetime() => return method.wrong_item_error(BAD_DATETIME_SQLSTATE, "string"),
+            _ if method.is_datetime() => {
+                return method.wrong_item_type_error(BAD_DATETIME_SQLSTATE, "string");
+            }
             (types::TEXT, value) => match value.as_text().filter(|_| value.is_scalar()) {
                 Some(text) => Jsonb::string(text)?,
                 None => {
-                    return method.wrong_item_error(
+                    return method.wrong_item_type_error(
                         NON_NUMERIC_SQLSTATE,
                         "boolean, string, numeric, or datetime value",
                     );
@@ -100,9 +102,10 @@ impl<'a> Evaluation<'a, '_> {
                 self.convert_scalar(method, modifiers, value)?
             }
             (types::BOOL, _) => {
-                return method.wrong_item_error(NON_NUMERIC_SQLSTATE, "boolean, string, or numeric value");
+                return method
+                    .wrong_item_type_error(NON_NUMERIC_SQLSTATE, "boolean, string, or numeric value");
             }
-            _ => return method.wrong_item_error(NON_NUMERIC_SQLSTATE, "string or numeric value"),
+            _ => return method.wrong_item_type_error(NON_NUMERIC_SQLSTATE, "string or numeric value"),
         };
         Ok(Item::from_computed_value(made))
     }

@@ -108,7 +108,7 @@ mod tests {
     use crate::PlainEnv;
 
     /// Evaluates a path over a value, and returns the resulting items or the error as text.
-    fn query_result(value: &str, path: &str) -> String {
+    fn query_result_text(value: &str, path: &str) -> String {
         let env = PlainEnv::default();
         let ctx = CallContext::new(&env);
         let path = crate::jsonpath::parse::parse(path).unwrap();
@@ -173,7 +173,7 @@ mod tests {
                 "cannot convert value from date to timestamptz without time zone usage",
             ),
         ] {
-            assert_eq!(query_result(value, path), expected, "{path}");
+            assert_eq!(query_result_text(value, path), expected, "{path}");
         }
     }
 }

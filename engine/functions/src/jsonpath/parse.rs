@@ -1,6 +1,6 @@
 //! The grammar of `jsonpath` (PostgreSQL's `jsonpath_gram.y`), by recursive descent.
 
-use crate::io::invalid_syntax;
+use crate::io::invalid_syntax_error;
 use crate::json::parse::stack_depth_error;
 use crate::jsonpath::convert::Conversion;
 use crate::jsonpath::lex::{Lexeme, Lexer, Token, invalid_input_error, syntax_error_at};
@@ -37,7 +37,7 @@ pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
     };
     if parser.lookahead.token == Token::End && text.trim_matches([' ', '\t', '\n', '\r', '\u{c}']).is_empty()
     {
-        return Err(invalid_syntax("jsonpath", text));
+        return Err(invalid_syntax_error("jsonpath", text));
     }
     let expr = parser.parse_or()?.chain;
     if parser.lookahead.token != Token::End {
@@ -99,7 +99,7 @@ impl Parser<'_> {
         Ok(std::mem::replace(&mut self.lookahead, next).token)
     }
 
-    fn take_operator(&mut self) -> PgResult<Token> {
+    fn advance_past_operator(&mut self) -> PgResult<Token> {
         self.operator_count += 1;
         if self.operator_count > MAX_OPERATORS { Err(stack_depth_error()) } else { self.advance() }
     }
@@ -154,7 +154,7 @@ impl Parser<'_> {
         let mut left = self.parse_and()?;
         while self.next_is_symbol("||") {
             self.check_operand_kind(&left, true)?;
-            self.take_operator()?;
+            self.advance_past_operator()?;
             let right = self.parse_and()?;
             self.check_operand_kind(&right, true)?;
             left = predicate_expr(Step::Binary(BinaryOp::Or, left.chain, right.chain));
@@ -167,7 +167,7 @@ impl Parser<'_> {
         let mut left = self.parse_comparison()?;
         while self.next_is_symbol("&&") {
             self.check_operand_kind(&left, true)?;
-            self.take_operator()?;
+            self.advance_past_operator()?;
             let right = self.parse_comparison()?;
             self.check_operand_kind(&right, true)?;
             left = predicate_expr(Step::Binary(BinaryOp::And, left.chain, right.chain));
@@ -255,7 +255,7 @@ impl Parser<'_> {
                 _ => return Ok(left),
             };
             self.check_operand_kind(&left, false)?;
-            self.take_operator()?;
+            self.advance_past_operator()?;
             let right = self.parse_multiplicative()?;
             self.check_operand_kind(&right, false)?;
             left = value_expr(Step::Binary(operator, left.chain, right.chain));
@@ -272,7 +272,7 @@ impl Parser<'_> {
                 _ => return Ok(left),
             };
             self.check_operand_kind(&left, false)?;
-            self.take_operator()?;
+            self.advance_past_operator()?;
             let right = self.parse_unary()?;
             self.check_operand_kind(&right, false)?;
             left = value_expr(Step::Binary(operator, left.chain, right.chain));

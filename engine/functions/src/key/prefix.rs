@@ -114,14 +114,14 @@ fn key_bits(type_oid: Oid, value: &Datum) -> Option<(u128, u32)> {
 
 #[inline]
 fn leading_bits(bytes: &[u8]) -> (u128, u32) {
-    let (high, low) = (leading_word(bytes), bytes.get(8..).map_or(0, leading_word));
+    let (high, low) = (leading_u64(bytes), bytes.get(8..).map_or(0, leading_u64));
     (u128::from(high) << 64 | u128::from(low), 8 * bytes.len().min(16) as u32)
 }
 
 /// Returns the first eight bytes as a big-endian number, padded with zeros. If two such numbers differ, their order is
 /// that of the strings.
 #[inline(always)]
-pub fn leading_word(bytes: &[u8]) -> u64 {
+pub fn leading_u64(bytes: &[u8]) -> u64 {
     if let Some(word) = bytes.first_chunk() {
         return u64::from_be_bytes(*word);
     }

@@ -3,7 +3,7 @@
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::hash::{HashWidth, hash_bytes};
 use crate::io::binary::BinaryReader;
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use crate::network::inet_text::{parse_cidr, parse_inet, write_address, write_short_cidr};
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, code};
@@ -27,7 +27,7 @@ const FAMILY_V6: u8 = 3;
 
 /// I/O functions of `inet`.
 pub(crate) static INET_IO: TypeIo = TypeIo {
-    input: |text, _, _| parse_inet(text).ok_or_else(|| invalid_syntax("inet", text))?.into_datum(),
+    input: |text, _, _| parse_inet(text).ok_or_else(|| invalid_syntax_error("inet", text))?.into_datum(),
     output: |datum, _, out| {
         let value = Inet::from_datum(datum)?;
         out.extend(value.to_text().into_bytes());
@@ -40,7 +40,7 @@ pub(crate) static INET_IO: TypeIo = TypeIo {
 /// I/O functions of `cidr`, which has no bits set after the network part.
 pub(crate) static CIDR_IO: TypeIo = TypeIo {
     input: |text, _, _| {
-        let value = parse_cidr(text).ok_or_else(|| invalid_syntax("cidr", text))?;
+        let value = parse_cidr(text).ok_or_else(|| invalid_syntax_error("cidr", text))?;
         if value.without_host_bits() != value {
             let message = format!("invalid cidr value: \"{text}\"");
             return Err(PgError::new(code::INVALID_TEXT_REPRESENTATION, message)

@@ -2,7 +2,7 @@
 
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::compare::generic as op;
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use crate::text::is_c_space;
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, code};
@@ -31,7 +31,9 @@ pub(crate) static MACADDR_IO: TypeIo = TypeIo {
 
 /// I/O functions of `macaddr8`.
 pub(crate) static MACADDR8_IO: TypeIo = TypeIo {
-    input: |text, _, _| parse_macaddr8(text).ok_or_else(|| invalid_syntax("macaddr8", text))?.into_datum(),
+    input: |text, _, _| {
+        parse_macaddr8(text).ok_or_else(|| invalid_syntax_error("macaddr8", text))?.into_datum()
+    },
     output: |datum, _, out| {
         write(&Mac8::from_datum(datum)?, out);
         Ok(())
@@ -63,7 +65,7 @@ fn write(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// The accepted notations of a `macaddr`: the maximum digits per number, and the separators between the numbers.
-const NOTATIONS: [(usize, [&str; 5]); 7] = [
+const MACADDR_NOTATIONS: [(usize, [&str; 5]); 7] = [
     (usize::MAX, [":"; 5]),
     (usize::MAX, ["-"; 5]),
     (2, ["", "", ":", "", ""]),
@@ -74,8 +76,8 @@ const NOTATIONS: [(usize, [&str; 5]); 7] = [
 ];
 
 fn parse(text: &str) -> PgResult<Mac> {
-    let found = NOTATIONS.iter().find_map(|(width, between)| scan_notation(text, *width, between));
-    let numbers = found.ok_or_else(|| invalid_syntax("macaddr", text))?;
+    let found = MACADDR_NOTATIONS.iter().find_map(|(width, between)| scan_notation(text, *width, between));
+    let numbers = found.ok_or_else(|| invalid_syntax_error("macaddr", text))?;
     let mut value = Mac::default();
     for (byte, number) in value.iter_mut().zip(numbers) {
         *byte = u8::try_from(number).map_err(|_| {
@@ -212,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notations() {
+    fn macaddr_notations() {
         for text in [
             "08:00:2b:01:02:03",
             "08-00-2b-01-02-03",

@@ -170,7 +170,7 @@ impl Numeric {
         }
         // Each product is below 10^8, so a 64-bit sum can accumulate all of them without carrying.
         let mut sums: SmallVec<[u64; 16]> = smallvec![0; self.digits.len() + other.digits.len()];
-        super::product::add_product(&self.digits, &other.digits, &mut sums[1..]);
+        super::product::add_digit_products(&self.digits, &other.digits, &mut sums[1..]);
         let mut carry = 0u64;
         let mut digits: Digits = smallvec![0; sums.len()];
         for (digit, &sum) in digits.iter_mut().zip(&sums).rev() {

@@ -3,7 +3,7 @@
 use crate::integer::digits::{four_digits, write_prefix, write_uint};
 use crate::integer::notation::{parse_radix_digits, strip_prefix_and_underscores};
 use crate::io::binary::BinaryReader;
-use crate::io::{TypeIo, invalid_syntax};
+use crate::io::{TypeIo, invalid_syntax_error};
 use crate::numeric::{
     BASE, DEC_DIGITS, Digits, Kind, MAX_PRECISION, MAX_STORED_SCALE, Numeric, format_overflow_error,
 };
@@ -76,7 +76,7 @@ impl Numeric {
 
     /// Returns the name of the field that [`Numeric::from_binary_fields`] would reject, if any.
     #[inline]
-    pub(crate) fn malformed_field(sign: u16, dscale: u16, digits: &[u8]) -> Option<&'static str> {
+    pub(crate) fn invalid_field_name(sign: u16, dscale: u16, digits: &[u8]) -> Option<&'static str> {
         if !matches!(sign, 0 | SIGN_NEGATIVE | SIGN_NAN | SIGN_POS_INF | SIGN_NEG_INF) {
             return Some("sign");
         }
@@ -107,7 +107,7 @@ impl Numeric {
         dscale: u16,
         digits: &[u8],
     ) -> PgResult<()> {
-        if let Some(what) = Numeric::malformed_field(sign, dscale, digits) {
+        if let Some(what) = Numeric::invalid_field_name(sign, dscale, digits) {
             let message = format!("invalid {what} in external \"numeric\" value");
             return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
         }
@@ -188,7 +188,7 @@ fn from_radix(digits: &[u8], radix: u32) -> PgResult<Numeric> {
 
 /// Parses decimal digits with at most one decimal point and an optional exponent.
 fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
-    let malformed = || invalid_syntax("numeric", text);
+    let malformed = || invalid_syntax_error("numeric", text);
     let end = body.iter().position(|byte| !byte.is_ascii_digit() && *byte != b'.').unwrap_or(body.len());
     let (mantissa, suffix) = body.split_at(end);
     let point = mantissa.iter().position(|byte| *byte == b'.').unwrap_or(end);

@@ -5,7 +5,7 @@ const KARATSUBA_MIN_DIGITS: usize = 64;
 
 /// Adds each `a[i] * b[j]` to `sums[i + j]`.
 #[inline]
-pub(super) fn add_product(a: &[i16], b: &[i16], sums: &mut [u64]) {
+pub(super) fn add_digit_products(a: &[i16], b: &[i16], sums: &mut [u64]) {
     if a.len().min(b.len()) < KARATSUBA_MIN_DIGITS {
         return add_schoolbook(a, b, sums, |digit| digit as u64);
     }
@@ -73,7 +73,7 @@ mod tests {
                 };
                 let (a, b) = (digits(a_len), digits(b_len));
                 let (mut found, mut expect) = (vec![0; a_len + b_len - 1], vec![0; a_len + b_len - 1]);
-                add_product(&a, &b, &mut found);
+                add_digit_products(&a, &b, &mut found);
                 add_schoolbook(&a, &b, &mut expect, |digit| digit as u64);
                 assert!(found == expect, "{a_len} by {b_len} digits");
             }

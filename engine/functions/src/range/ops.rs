@@ -17,7 +17,7 @@ use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-fn data_exception(message: &str) -> PgError {
+fn data_exception_error(message: &str) -> PgError {
     PgError::new(code::DATA_EXCEPTION, message)
 }
 
@@ -26,7 +26,7 @@ fn construct_range(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (lower_inclusive, upper_inclusive) = match args.get(2) {
         None => (true, false),
         Some(Datum::Null) => {
-            return Err(data_exception("range constructor flags argument must not be null"));
+            return Err(data_exception_error("range constructor flags argument must not be null"));
         }
         Some(flags) => parse_bound_flags(flags.as_str()?)?,
     };
@@ -211,7 +211,7 @@ fn is_adjacent(a: &RangeValue, b: &RangeValue) -> bool {
 
 fn union(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
     if !a.spans.is_empty() && !b.spans.is_empty() && !overlaps(a, b) && !is_adjacent(a, b) {
-        return Err(data_exception("result of range union would not be contiguous"));
+        return Err(data_exception_error("result of range union would not be contiguous"));
     }
     Ok(merge(a, b))
 }
@@ -250,7 +250,7 @@ fn multirange_intersect(a: &RangeValue, b: &RangeValue) -> Datum {
 fn minus(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
     let spans = difference(&a.spans, &b.spans, a.bound_order());
     if spans.len() > 1 {
-        return Err(data_exception("result of range difference would not be contiguous"));
+        return Err(data_exception_error("result of range difference would not be contiguous"));
     }
     Ok(Datum::Range(a.with_spans(spans).into()))
 }
@@ -261,7 +261,7 @@ fn multirange_minus(a: &RangeValue, b: &RangeValue) -> Datum {
 
 /// Implements all built-in `rngcanonical` functions. It returns its argument unchanged, because ranges are made
 /// canonical when they are constructed.
-fn canonical(value: &Datum) -> Datum {
+fn canonical_identity(value: &Datum) -> Datum {
     value.clone()
 }
 
@@ -427,9 +427,9 @@ builtins! {
     "multirange_minus" = multirange_minus: 2;
     "range_intersect_agg_transfn" = intersect: 2;
     "multirange_intersect_agg_transfn" = multirange_intersect: 2;
-    "int4range_canonical" = canonical: 1;
-    "int8range_canonical" = canonical: 1;
-    "daterange_canonical" = canonical: 1;
+    "int4range_canonical" = canonical_identity: 1;
+    "int8range_canonical" = canonical_identity: 1;
+    "daterange_canonical" = canonical_identity: 1;
     "int4range_subdiff" = int4_difference: 2;
     "int8range_subdiff" = int8_difference: 2;
     "numrange_subdiff" = numeric_difference: 2;

@@ -61,17 +61,17 @@ impl Parser {
                 self.tree.push(Node::Class(class))
             }
             '.' => {
-                let class = self.any_char();
+                let class = self.any_char_class();
                 self.tree.push(Node::Class(class))
             }
             '^' if is_start => {
-                let kind = self.line_start();
+                let kind = self.line_start_assertion();
                 return look(self, kind);
             }
             '$' => {
                 self.skip_ignored();
                 if self.peek().is_none() || self.chars[self.position..].starts_with(&['\\', ')']) {
-                    let kind = self.line_end();
+                    let kind = self.line_end_assertion();
                     return look(self, kind);
                 }
                 self.char_node('$')

@@ -13,7 +13,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 use std::rc::Rc;
 
-fn invalid_parameter(message: String) -> PgError {
+fn invalid_parameter_error(message: String) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
@@ -35,7 +35,7 @@ fn parse_options(text: &str) -> PgResult<Options> {
                 options.flags.flavor = Flavor::Basic;
             }
         } else if !options.flags.apply_option(option) {
-            return Err(invalid_parameter(format!("invalid regular expression option: \"{option}\"")));
+            return Err(invalid_parameter_error(format!("invalid regular expression option: \"{option}\"")));
         }
     }
     Ok(options)
@@ -45,7 +45,7 @@ fn parse_options(text: &str) -> PgResult<Options> {
 fn options_without_global(text: &str, function: &str) -> PgResult<Flags> {
     let options = parse_options(text)?;
     if options.is_global {
-        return Err(invalid_parameter(format!("{function} does not support the \"global\" option")));
+        return Err(invalid_parameter_error(format!("{function} does not support the \"global\" option")));
     }
     Ok(options.flags)
 }
@@ -164,7 +164,7 @@ fn regexp_replace_flags(
 ) -> PgResult<String> {
     // A number here is likely meant for the longer form of the function.
     if options.starts_with(|c: char| c.is_ascii_digit()) {
-        return Err(invalid_parameter(format!(
+        return Err(invalid_parameter_error(format!(
             "invalid regular expression option: \"{}\"",
             options.chars().next().unwrap_or(' ')
         ))
@@ -181,7 +181,7 @@ fn regexp_replace_flags(
 }
 
 fn invalid_value_error(parameter: &str, value: i32) -> PgError {
-    invalid_parameter(format!("invalid value for parameter \"{parameter}\": {value}"))
+    invalid_parameter_error(format!("invalid value for parameter \"{parameter}\": {value}"))
 }
 
 /// Converts a one-based start position to a byte offset. Returns `None` if it is past the end of the text.
@@ -244,8 +244,10 @@ fn regexp_match(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<Da
 fn regexp_match_flags(ctx: &CallContext<'_>, text: &str, pattern: &str, options: &str) -> PgResult<Datum> {
     let options = parse_options(options)?;
     if options.is_global {
-        return Err(invalid_parameter("regexp_match() does not support the \"global\" option".to_owned())
-            .hint("Use the regexp_matches function instead."));
+        return Err(invalid_parameter_error(
+            "regexp_match() does not support the \"global\" option".to_owned(),
+        )
+        .hint("Use the regexp_matches function instead."));
     }
     first_match(ctx, text, pattern, options.flags)
 }
@@ -291,7 +293,7 @@ fn regexp_matches(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 /// Splits a text at the matches of a pattern, and returns the pieces between them.
-fn split(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Vec<Datum>> {
+fn split_at_matches(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Vec<Datum>> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let flags = options_without_global(if args.len() > 2 { arg(args, 2)? } else { "" }, function)?;
     let regex = compile_for_call(ctx, text, pattern, flags)?;
@@ -306,12 +308,12 @@ fn split(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Vec<
 }
 
 fn split_to_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let pieces = split(ctx, args, "regexp_split_to_array()")?;
+    let pieces = split_at_matches(ctx, args, "regexp_split_to_array()")?;
     Ok(Datum::Array(ArrayValue::from_elems(types::TEXT, pieces).into()))
 }
 
 fn split_to_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let pieces = split(ctx, args, "regexp_split_to_table()")?;
+    let pieces = split_at_matches(ctx, args, "regexp_split_to_table()")?;
     Ok(Box::new(pieces.into_iter().map(Ok)))
 }
 

@@ -6,7 +6,7 @@
 //! used.
 
 use crate::regex::Match;
-use crate::regex::syntax_tree::{Greediness, Node, NodeId, Tree};
+use crate::regex::syntax_tree::{Greediness, Node, NodeId, SyntaxTree};
 use regex_syntax::hir::{ClassUnicode, Look};
 use std::ops::Range;
 
@@ -74,7 +74,7 @@ impl CharSet {
 impl GreedyMatcher {
     /// Compiles a regular expression for the greedy fast path. Returns `None` unless it is a sequence of simple, greedy
     /// parts, each with at most one step of variable length.
-    pub(super) fn new(tree: &Tree) -> Option<GreedyMatcher> {
+    pub(super) fn new(tree: &SyntaxTree) -> Option<GreedyMatcher> {
         let mut greedy = GreedyMatcher { steps: Vec::new(), group_count: tree.groups.len() };
         let parts = match &tree.nodes[tree.root] {
             Node::Concat(parts) => parts,
@@ -86,7 +86,7 @@ impl GreedyMatcher {
 
     /// Adds the matcher steps for a syntax tree node, and returns how many of them match a variable number of
     /// characters. Returns `None` if the greedy matcher cannot handle the node.
-    fn add_steps(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
+    fn add_steps(&mut self, tree: &SyntaxTree, id: NodeId) -> Option<usize> {
         if self.steps.len() > MAX_STEPS || tree.greediness(id) == Greediness::NonGreedy {
             return None;
         }
@@ -116,7 +116,7 @@ impl GreedyMatcher {
 
     /// Adds the matcher steps for a syntax tree node that may match once or not at all. Returns `None` unless the node
     /// has a fixed, nonzero length.
-    fn add_optional(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
+    fn add_optional(&mut self, tree: &SyntaxTree, id: NodeId) -> Option<usize> {
         let at = self.steps.len();
         self.steps.push(Step::Optional(0));
         let has_one_length = self.add_steps(tree, id)? == 0;

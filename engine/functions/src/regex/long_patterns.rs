@@ -21,7 +21,7 @@ const MAX_STATEMENT_PATTERNS: usize = MAX_CACHED_REGEXES;
 /// A per-statement cache of large regular expressions that the statement has had to compile twice. It supplements the
 /// per-thread cache, which outlives statements and therefore holds only a few large ones.
 #[derive(Default)]
-struct StatementPatterns {
+struct StatementRegexCache {
     seen_hashes: FxHashSet<u64>,
     compiled: Vec<(String, Flags, Rc<Regex>)>,
 }
@@ -29,7 +29,7 @@ struct StatementPatterns {
 /// Returns a compiled pattern from the statement's cache, or else compiles it. Called for patterns that are not in the
 /// thread's cache.
 pub(super) fn compile(pattern: &str, flags: Flags, env: &dyn Env) -> PgResult<Rc<Regex>> {
-    let shared = cached_for_statement::<RefCell<StatementPatterns>>(env);
+    let shared = cached_for_statement::<RefCell<StatementRegexCache>>(env);
     let mut recurring = shared.borrow_mut();
     if let Some((.., regex)) =
         recurring.compiled.iter().find(|(known, with, _)| known == pattern && *with == flags)

@@ -4,7 +4,7 @@ mod escapes;
 
 use crate::regex::bracket::{fold_case, single_char};
 use crate::regex::long_patterns::LONG_PATTERN_BYTES;
-use crate::regex::syntax_tree::{Greediness, Node, NodeId, Tree};
+use crate::regex::syntax_tree::{Greediness, Node, NodeId, SyntaxTree};
 use crate::text::unicode::CtypeRules;
 use redoubt_error::{PgError, PgResult, code};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
@@ -89,7 +89,7 @@ pub(crate) struct Parser {
     pub(crate) chars: Vec<char>,
     pub(crate) position: usize,
     pub(crate) flags: Flags,
-    pub(crate) tree: Tree,
+    pub(crate) tree: SyntaxTree,
     /// The number of groups opened so far. A back reference to a group that is still open is invalid.
     opened_group_count: usize,
     group_is_closed: Vec<bool>,
@@ -109,12 +109,12 @@ pub(crate) enum Escape {
 ///
 /// # Errors
 /// `2201B` for malformed expressions.
-pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<Tree> {
+pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<SyntaxTree> {
     let mut parser = Parser {
         chars: pattern.chars().collect(),
         position: 0,
         flags,
-        tree: Tree::default(),
+        tree: SyntaxTree::default(),
         opened_group_count: 0,
         group_is_closed: Vec::new(),
         depth: 0,
@@ -284,15 +284,15 @@ impl Parser {
         let look = |parser: &mut Self, look| Ok(Some(parser.tree.push(Node::Assertion(look))));
         let atom = match c {
             '^' => {
-                let kind = self.line_start();
+                let kind = self.line_start_assertion();
                 return look(self, kind);
             }
             '$' => {
-                let kind = self.line_end();
+                let kind = self.line_end_assertion();
                 return look(self, kind);
             }
             '*' | '+' | '?' => return Err(invalid_regex_error(BAD_QUANTIFIER_MSG)),
-            '{' if self.starts_bound() => return Err(invalid_regex_error(BAD_QUANTIFIER_MSG)),
+            '{' if self.starts_repeat_count() => return Err(invalid_regex_error(BAD_QUANTIFIER_MSG)),
             '(' => {
                 let start = self.position;
                 match self.parse_nested(|parser| parser.parse_group(in_lookaround))? {
@@ -310,7 +310,7 @@ impl Parser {
                 self.tree.push(Node::Class(class))
             }
             '.' => {
-                let class = self.any_char();
+                let class = self.any_char_class();
                 self.tree.push(Node::Class(class))
             }
             '\\' => match self.parse_escape()? {
@@ -330,11 +330,11 @@ impl Parser {
         self.parse_quantifier(atom)
     }
 
-    pub(crate) fn line_start(&self) -> Look {
+    pub(crate) fn line_start_assertion(&self) -> Look {
         if self.flags.anchors_match_at_newline { Look::StartLF } else { Look::Start }
     }
 
-    pub(crate) fn line_end(&self) -> Look {
+    pub(crate) fn line_end_assertion(&self) -> Look {
         if self.flags.anchors_match_at_newline { Look::EndLF } else { Look::End }
     }
 
@@ -369,7 +369,7 @@ impl Parser {
         if self.tree.is_within_limits(newest) { Ok(read) } else { Err(super::too_complex_error()) }
     }
 
-    pub(crate) fn any_char(&self) -> ClassUnicode {
+    pub(crate) fn any_char_class(&self) -> ClassUnicode {
         let mut class = ClassUnicode::new([ClassUnicodeRange::new('\0', char::MAX)]);
         if self.flags.dot_excludes_newline {
             class.difference(&single_char('\n'));
@@ -406,7 +406,7 @@ impl Parser {
 
     /// Whether the opening brace that was just consumed starts a repeat count such as `{2,5}`. It does if a digit
     /// follows.
-    fn starts_bound(&mut self) -> bool {
+    fn starts_repeat_count(&mut self) -> bool {
         let mut at = self.position;
         if self.flags.is_expanded_syntax {
             at += self.chars[at..].iter().take_while(|c| c.is_ascii_whitespace()).count();
@@ -421,7 +421,7 @@ impl Parser {
             Some('?') => (0, Some(1), true),
             Some('{') => {
                 self.position += 1;
-                if !self.starts_bound() {
+                if !self.starts_repeat_count() {
                     // The brace does not start a bound, so it is an ordinary character.
                     self.position -= 1;
                     return Ok(Some(node));

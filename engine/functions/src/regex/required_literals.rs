@@ -3,7 +3,7 @@
 
 use crate::regex::long_patterns::LONG_PATTERN_BYTES;
 use crate::regex::parse::{Flags, parse};
-use crate::regex::syntax_tree::{Node, NodeId, Tree};
+use crate::regex::syntax_tree::{Node, NodeId, SyntaxTree};
 use crate::text::unicode::CtypeRules;
 use regex_syntax::hir::{ClassUnicode, Look};
 
@@ -47,7 +47,7 @@ pub fn required_literal_patterns(pattern: &str, ignore_case: bool) -> Vec<Litera
 }
 
 struct LiteralExtractor<'t> {
-    tree: &'t Tree,
+    tree: &'t SyntaxTree,
     remaining_copy_budget: usize,
 }
 

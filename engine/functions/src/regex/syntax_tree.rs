@@ -67,7 +67,7 @@ struct NodeProperties {
 
 /// A parsed expression.
 #[derive(Debug, Default)]
-pub(crate) struct Tree {
+pub(crate) struct SyntaxTree {
     pub(crate) nodes: Vec<Node>,
     /// The properties of each node, by node index.
     properties: Vec<NodeProperties>,
@@ -80,7 +80,7 @@ pub(crate) struct Tree {
     pub(crate) word_char_rules: Option<CtypeRules>,
 }
 
-impl Tree {
+impl SyntaxTree {
     /// Adds a node.
     pub(crate) fn push(&mut self, node: Node) -> NodeId {
         self.properties.push(self.compute_properties(&node));

@@ -20,7 +20,7 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY_FN_NAME, |ctx,
 ///
 /// # Errors
 /// Returns errors that ON ERROR cannot handle.
-pub fn fallback_needed(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+pub fn applicable_fallback(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let call = JsonQueryCall::from_args(ctx, args)?;
     match call.prepare_clause(0)?.evaluate_and_convert(call.document) {
         Ok(Some(_)) => Ok(Datum::Null),
@@ -154,7 +154,7 @@ impl PreparedClause<'_> {
                 }
             }
         };
-        self.check_result(value).map(Some)
+        self.check_domain_constraints(value).map(Some)
     }
 
     fn not_single_item_error(&self, count: usize) -> PgError {
@@ -191,7 +191,7 @@ impl PreparedClause<'_> {
             }
             _ => Ok(default.clone()),
         };
-        self.check_result(value).map_err(|fault| match fault {
+        self.check_domain_constraints(value).map_err(|fault| match fault {
             PathError::Suppressible(error) if !self.has_error_on_error => {
                 let message =
                     format!("could not coerce ON {event} expression ({words}) to the RETURNING type");
@@ -202,7 +202,7 @@ impl PreparedClause<'_> {
     }
 
     /// Checks a converted value against the domain's constraints, if the result type is a domain.
-    fn check_result(&self, value: PgResult<Datum>) -> PathResult<Datum> {
+    fn check_domain_constraints(&self, value: PgResult<Datum>) -> PathResult<Datum> {
         let value = value.map_err(PathError::from_input_error)?;
         if *self.arg_types.result_type_null != self.base_type {
             self.call

@@ -54,14 +54,14 @@ fn json_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let mut scan =
         JsonTableScan { env: ctx.env, paths: &paths, desc, row: vec![Datum::Null; width], rows: Vec::new() };
     if let Some(document) = call.document {
-        scan.add_rows(0, document)?;
+        scan.add_rows_for_path(0, document)?;
     }
     Ok(Box::new(scan.rows.into_iter().map(Ok)))
 }
 
 impl JsonTableScan<'_> {
     #[recursive::recursive]
-    fn add_rows(&mut self, at: usize, document: &Jsonb) -> PgResult<()> {
+    fn add_rows_for_path(&mut self, at: usize, document: &Jsonb) -> PgResult<()> {
         let (paths, mut items) = (self.paths, Vec::new());
         let path = &paths[at];
         match path.path_clause.evaluate(document, Some(&mut items)) {
@@ -79,7 +79,7 @@ impl JsonTableScan<'_> {
             }
             let before = self.rows.len();
             for nested in &path.nested_path_indexes {
-                self.add_rows(*nested, item.value())?;
+                self.add_rows_for_path(*nested, item.value())?;
             }
             if self.rows.len() == before {
                 let fields = self.row.iter().cloned().collect();

@@ -12,7 +12,7 @@ use crate::io::binary::validate_client_text;
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
 use std::sync::OnceLock;
-use tables::{ByteStructure, CodeTable, ENCODINGS, EncodingInfo, TableSource, code_to_bytes};
+use tables::{ByteStructure, CodeTable, CodeTableSource, ENCODINGS, EncodingInfo, code_to_bytes};
 
 /// A PostgreSQL character encoding, identified by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl Encoding {
     /// # Errors
     /// `0A000` otherwise.
     pub fn check_supported(self) -> PgResult<Encoding> {
-        if matches!(self.info().table_source, TableSource::Mule) {
+        if matches!(self.info().table_source, CodeTableSource::Mule) {
             let message = format!("conversion between {} and UTF8 is not supported", self.name());
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
@@ -102,7 +102,7 @@ impl Encoding {
         PgError::unsupported(format!("conversion between {} and UTF8", self.name()))
     }
 
-    fn table(self) -> PgResult<&'static CodeTable> {
+    fn code_table(self) -> PgResult<&'static CodeTable> {
         static TABLES: [OnceLock<Option<CodeTable>>; ENCODINGS.len()] =
             [const { OnceLock::new() }; ENCODINGS.len()];
         let table = TABLES[usize::from(self.0)].get_or_init(|| {
@@ -130,7 +130,7 @@ impl Encoding {
     /// # Errors
     /// As [`Encoding::decode`]. The characters before the error have been consumed.
     pub fn decode_prefix(self, bytes: &mut &[u8], are_last: bool, text: &mut String) -> PgResult<()> {
-        let table = self.table()?;
+        let table = self.code_table()?;
         while !bytes.is_empty() && (are_last || table.byte_structure.char_len(bytes) <= bytes.len()) {
             let rest = *bytes;
             let own = self.first_character(table.byte_structure, rest)?;
@@ -182,7 +182,7 @@ impl Encoding {
     /// # Errors
     /// `22P05` for a character that the encoding lacks.
     #[inline]
-    pub fn encode_tail(self, out: &mut Vec<u8>, start: usize) -> PgResult<()> {
+    pub fn encode_tail_in_place(self, out: &mut Vec<u8>, start: usize) -> PgResult<()> {
         if !self.needs_conversion() || out[start..].is_ascii() {
             return Ok(());
         }
@@ -216,7 +216,7 @@ impl Encoding {
                 continue;
             }
             let lacking = || no_equivalent_error(&rest.as_bytes()[..c.len_utf8()], Encoding::UTF8, self);
-            let (code, length) = self.table()?.code_for_prefix(rest).ok_or_else(lacking)?;
+            let (code, length) = self.code_table()?.code_for_prefix(rest).ok_or_else(lacking)?;
             out.extend(code_to_bytes(code));
             *text = &rest[length..];
         }
@@ -247,7 +247,7 @@ fn encoding_argument(name: &str, role: &str) -> PgResult<Encoding> {
 fn convert_to(text: &str, name: &str) -> PgResult<Vec<u8>> {
     let (to, mut out) = (encoding_argument(name, "destination ")?, text.as_bytes().to_vec());
     Converter::new(Encoding::UTF8, to)?;
-    to.encode_tail(&mut out, 0)?;
+    to.encode_tail_in_place(&mut out, 0)?;
     Ok(out)
 }
 

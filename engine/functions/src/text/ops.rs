@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Compares bytes like C's `memcmp`, returning the difference of the first unequal bytes. PostgreSQL's comparison
 /// support functions return that value, not only its sign.
-fn byte_difference(a: &[u8], b: &[u8]) -> i32 {
+fn memcmp_result(a: &[u8], b: &[u8]) -> i32 {
     match a.iter().zip(b).find(|(x, y)| x != y) {
         Some((x, y)) => i32::from(*x) - i32::from(*y),
         None => a.len().cmp(&b.len()) as i32,
@@ -23,13 +23,13 @@ fn byte_difference(a: &[u8], b: &[u8]) -> i32 {
 }
 
 pub(crate) fn text_cmp(a: &str, b: &str) -> i32 {
-    byte_difference(a.as_bytes(), b.as_bytes())
+    memcmp_result(a.as_bytes(), b.as_bytes())
 }
 
 /// Compares two `name` values like C's `strncmp`, treating the shorter one as if it ended with a zero byte.
 pub(crate) fn name_cmp(a: &str, b: &str) -> i32 {
     let bytes = |name: &str| name.bytes().chain([0]).collect::<Vec<u8>>();
-    byte_difference(&bytes(a), &bytes(b))
+    memcmp_result(&bytes(a), &bytes(b))
 }
 
 fn lt(a: &str, b: &str) -> bool {
@@ -100,7 +100,7 @@ fn concat(a: &str, b: &str) -> PgResult<Arc<str>> {
 }
 
 /// Returns the byte offset of the character at this index, or the text's length if there is no such character.
-fn char_offset(text: &str, index: usize) -> usize {
+fn char_to_byte_offset(text: &str, index: usize) -> usize {
     if index == 0 {
         return 0;
     }
@@ -132,10 +132,10 @@ pub(crate) fn substring_range(start: i32, length: Option<i32>) -> PgResult<(usiz
 
 fn slice(text: &str, start: i32, length: Option<i32>) -> PgResult<&str> {
     let (first, end) = substring_range(start, length)?;
-    let from = char_offset(text, first);
+    let from = char_to_byte_offset(text, first);
     let rest = &text[from..];
     Ok(match end {
-        Some(end) => &rest[..char_offset(rest, end - first)],
+        Some(end) => &rest[..char_to_byte_offset(rest, end - first)],
         None => rest,
     })
 }
@@ -179,7 +179,7 @@ fn left(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     } else {
         count as usize
     };
-    share_or_copy(text, &text[..char_offset(text, keep)])
+    share_or_copy(text, &text[..char_to_byte_offset(text, keep)])
 }
 
 /// `right(text, n)`: a negative count drops characters from the start.
@@ -192,7 +192,7 @@ fn right(text: &Arc<str>, count: i32) -> PgResult<Arc<str>> {
     } else {
         char_count(text).saturating_sub(count as usize)
     };
-    share_or_copy(text, &text[char_offset(text, skip)..])
+    share_or_copy(text, &text[char_to_byte_offset(text, skip)..])
 }
 
 /// One-based position of the first occurrence, 0 if there is none.
@@ -219,7 +219,7 @@ fn too_large_error() -> PgError {
 }
 
 /// Checks a result length in bytes.
-fn check_size(bytes: Option<usize>) -> PgResult<()> {
+fn check_result_length(bytes: Option<usize>) -> PgResult<()> {
     match bytes {
         Some(bytes) if bytes + 4 <= 0x3FFF_FFFF => crate::limits::reserve_for_string(bytes),
         _ => Err(too_large_error()),
@@ -228,7 +228,7 @@ fn check_size(bytes: Option<usize>) -> PgResult<()> {
 
 fn repeat(ctx: &crate::CallContext<'_>, text: &str, count: i32) -> PgResult<String> {
     let count = count.max(0) as usize;
-    check_size(text.len().checked_mul(count))?;
+    check_result_length(text.len().checked_mul(count))?;
     ctx.env.check_interrupts()?;
     Ok(text.repeat(count))
 }
@@ -236,11 +236,11 @@ fn repeat(ctx: &crate::CallContext<'_>, text: &str, count: i32) -> PgResult<Stri
 /// Returns the text truncated to `len` characters, and the padding needed to reach that length.
 fn truncate_and_padding<'a>(text: &'a str, len: i32, fill: &str) -> PgResult<(&'a str, String)> {
     let len = len.max(0) as usize;
-    let kept = &text[..char_offset(text, len)];
+    let kept = &text[..char_to_byte_offset(text, len)];
     let have = char_count(kept);
     let wanted = if fill.is_empty() { have } else { len };
     // Assume four bytes per character, as PostgreSQL does.
-    check_size(wanted.checked_mul(4))?;
+    check_result_length(wanted.checked_mul(4))?;
     Ok((kept, fill.chars().cycle().take(wanted - have).collect()))
 }
 

@@ -76,7 +76,7 @@ pub(crate) fn variadic_args(
 }
 
 /// Concatenates the non-NULL values with a separator.
-fn join(ctx: &CallContext<'_>, values: &[(Datum, Oid)], separator: &str) -> PgResult<Datum> {
+fn join_non_null(ctx: &CallContext<'_>, values: &[(Datum, Oid)], separator: &str) -> PgResult<Datum> {
     let mut out = String::with_capacity(64);
     let mut first = true;
     for (value, type_oid) in values.iter().filter(|(value, _)| !value.is_null()) {
@@ -90,7 +90,7 @@ fn join(ctx: &CallContext<'_>, values: &[(Datum, Oid)], separator: &str) -> PgRe
 }
 
 fn concat(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    variadic_args(ctx, args, 0)?.map_or(Ok(Datum::Null), |values| join(ctx, &values, ""))
+    variadic_args(ctx, args, 0)?.map_or(Ok(Datum::Null), |values| join_non_null(ctx, &values, ""))
 }
 
 fn concat_ws(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -98,10 +98,10 @@ fn concat_ws(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(Datum::Null) | None => return Ok(Datum::Null),
         Some(separator) => separator.as_str()?,
     };
-    variadic_args(ctx, args, 1)?.map_or(Ok(Datum::Null), |values| join(ctx, &values, separator))
+    variadic_args(ctx, args, 1)?.map_or(Ok(Datum::Null), |values| join_non_null(ctx, &values, separator))
 }
 
-fn invalid_parameter(message: impl Into<String>) -> PgError {
+fn invalid_parameter_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
@@ -110,11 +110,11 @@ struct FormatSpecifier {
     /// The one-based position of the argument, if the specifier gives one as `n$`.
     argument_position: Option<i32>,
     align_left: bool,
-    width: Width,
+    width: FieldWidth,
     type_char: char,
 }
 
-enum Width {
+enum FieldWidth {
     Literal(i32),
     /// The width comes from an argument: the next one for `*`, or the one at position `n` for `*n$`.
     Argument(Option<i32>),
@@ -128,11 +128,12 @@ struct FormatParser<'a> {
 impl FormatParser<'_> {
     fn peek(&self) -> PgResult<char> {
         self.rest.chars().next().ok_or_else(|| {
-            invalid_parameter("unterminated format() type specifier").hint("For a single \"%\" use \"%%\".")
+            invalid_parameter_error("unterminated format() type specifier")
+                .hint("For a single \"%\" use \"%%\".")
         })
     }
 
-    fn skip(&mut self) {
+    fn skip_char(&mut self) {
         let len = self.rest.chars().next().map_or(0, char::len_utf8);
         self.rest = &self.rest[len..];
     }
@@ -146,7 +147,7 @@ impl FormatParser<'_> {
                 Some(next.ok_or_else(|| {
                     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "number is out of range")
                 })?);
-            self.skip();
+            self.skip_char();
         }
         Ok(value)
     }
@@ -155,7 +156,7 @@ impl FormatParser<'_> {
     fn parse_specifier(&mut self) -> PgResult<FormatSpecifier> {
         let check_position = |number: i32| {
             if number == 0 {
-                return Err(invalid_parameter(
+                return Err(invalid_parameter_error(
                     "format specifies argument 0, but arguments are numbered from 1",
                 ));
             }
@@ -164,36 +165,36 @@ impl FormatParser<'_> {
         let mut conversion = FormatSpecifier {
             argument_position: None,
             align_left: false,
-            width: Width::Literal(0),
+            width: FieldWidth::Literal(0),
             type_char: ' ',
         };
         if let Some(number) = self.parse_number()? {
             if self.peek()? != '$' {
                 // A plain width ends the specification.
-                conversion.width = Width::Literal(number);
+                conversion.width = FieldWidth::Literal(number);
                 conversion.type_char = self.parse_type_char()?;
                 return Ok(conversion);
             }
             conversion.argument_position = Some(check_position(number)?);
-            self.skip();
+            self.skip_char();
         }
         while self.peek()? == '-' {
             conversion.align_left = true;
-            self.skip();
+            self.skip_char();
         }
         if self.peek()? == '*' {
-            self.skip();
+            self.skip_char();
             let position = self.parse_number()?;
             if let Some(number) = position {
                 if self.peek()? != '$' {
-                    return Err(invalid_parameter("width argument position must be ended by \"$\""));
+                    return Err(invalid_parameter_error("width argument position must be ended by \"$\""));
                 }
                 check_position(number)?;
-                self.skip();
+                self.skip_char();
             }
-            conversion.width = Width::Argument(position);
+            conversion.width = FieldWidth::Argument(position);
         } else if let Some(number) = self.parse_number()? {
-            conversion.width = Width::Literal(number);
+            conversion.width = FieldWidth::Literal(number);
         }
         conversion.type_char = self.parse_type_char()?;
         Ok(conversion)
@@ -202,10 +203,10 @@ impl FormatParser<'_> {
     fn parse_type_char(&mut self) -> PgResult<char> {
         let kind = self.peek()?;
         if !matches!(kind, 's' | 'I' | 'L') {
-            return Err(invalid_parameter(format!("unrecognized format() type specifier \"{kind}\""))
+            return Err(invalid_parameter_error(format!("unrecognized format() type specifier \"{kind}\""))
                 .hint("For a single \"%\" use \"%%\"."));
         }
-        self.skip();
+        self.skip_char();
         Ok(kind)
     }
 }
@@ -223,7 +224,7 @@ impl FormatArgs {
         }
         let value = self.values.get(self.next_index).cloned();
         self.next_index += 1;
-        value.ok_or_else(|| invalid_parameter("too few arguments for format()"))
+        value.ok_or_else(|| invalid_parameter_error("too few arguments for format()"))
     }
 }
 
@@ -242,15 +243,15 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         parser.rest = &parser.rest[at + 1..];
         if parser.peek()? == '%' {
             out.push('%');
-            parser.skip();
+            parser.skip_char();
             continue;
         }
         let conversion = parser.parse_specifier()?;
         let width = match conversion.width {
-            Width::Literal(width) => width,
-            Width::Argument(position) => {
+            FieldWidth::Literal(width) => width,
+            FieldWidth::Argument(position) => {
                 let (value, type_oid) = arguments.take(position)?;
-                width_argument(ctx, &value, type_oid)?
+                width_from_argument(ctx, &value, type_oid)?
             }
         };
         let (value, type_oid) = arguments.take(conversion.argument_position)?;
@@ -261,7 +262,7 @@ fn format_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(out))
 }
 
-fn width_argument(ctx: &CallContext<'_>, value: &Datum, type_oid: Oid) -> PgResult<i32> {
+fn width_from_argument(ctx: &CallContext<'_>, value: &Datum, type_oid: Oid) -> PgResult<i32> {
     match value {
         Datum::Null => Ok(0),
         Datum::Int4(width) => Ok(*width),
@@ -316,7 +317,7 @@ fn append_padded(out: &mut String, text: &str, width: i32, align_left: bool) -> 
 }
 
 fn invalid_identifier_error(text: &str) -> PgError {
-    invalid_parameter(format!("string is not a valid identifier: \"{text}\""))
+    invalid_parameter_error(format!("string is not a valid identifier: \"{text}\""))
 }
 
 /// Splits a qualified name into its identifiers.

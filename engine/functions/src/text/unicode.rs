@@ -75,7 +75,7 @@ fn unicode_version() -> &'static str {
 }
 
 fn icu_version() -> &'static str {
-    crate::collation::UNICODE_VERSION
+    crate::collation::ICU_UNICODE_VERSION
 }
 
 builtins! {

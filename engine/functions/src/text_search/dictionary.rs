@@ -20,11 +20,11 @@ const MAX_STEMMED_BYTES: usize = 1000;
 
 /// A text search dictionary, ready for use.
 pub struct TsDictionary {
-    template: Template,
+    template: DictionaryTemplate,
     stop_words: FxHashSet<String>,
 }
 
-enum Template {
+enum DictionaryTemplate {
     Simple {
         accept_non_stop_words: bool,
     },
@@ -82,7 +82,7 @@ impl TsDictionary {
                 let [accept, stop_list] =
                     option_values(options, "simple dictionary", ["Accept", "StopWords"])?;
                 (
-                    Template::Simple {
+                    DictionaryTemplate::Simple {
                         accept_non_stop_words: parse_bool_option(accept.unwrap_or("true"), "accept")?,
                     },
                     stop_list,
@@ -91,17 +91,19 @@ impl TsDictionary {
             "dispell_lexize" => {
                 let [words, affixes, stop_list] =
                     option_values(options, "Ispell", ["DictFile", "AffFile", "StopWords"])?;
-                let affixes = files::read(required_option(affixes, "AffFile")?, "affix", "affix")?;
-                let words = files::read(required_option(words, "DictFile")?, "dict", "dictionary")?;
-                (Template::Ispell(Ispell::parse(&words, &affixes)?.into()), stop_list)
+                let affixes =
+                    files::read_dictionary_file(required_option(affixes, "AffFile")?, "affix", "affix")?;
+                let words =
+                    files::read_dictionary_file(required_option(words, "DictFile")?, "dict", "dictionary")?;
+                (DictionaryTemplate::Ispell(Ispell::parse(&words, &affixes)?.into()), stop_list)
             }
             "dsynonym_lexize" => {
                 let [file, case] = option_values(options, "synonym", ["Synonyms", "CaseSensitive"])?;
                 let case_sensitive = parse_bool_option(case.unwrap_or("false"), "casesensitive")?;
-                let text = files::read(required_option(file, "Synonyms")?, "syn", "synonym")?;
+                let text = files::read_dictionary_file(required_option(file, "Synonyms")?, "syn", "synonym")?;
                 let text = if case_sensitive { text } else { CtypeRules::Unicode.lower_text(&text) };
                 (
-                    Template::Synonym {
+                    DictionaryTemplate::Synonym {
                         synonyms: text.lines().filter_map(parse_synonym_line).collect(),
                         case_sensitive,
                     },
@@ -110,9 +112,10 @@ impl TsDictionary {
             }
             "thesaurus_lexize" => {
                 let [file, name] = option_values(options, "Thesaurus", ["DictFile", "Dictionary"])?;
-                let text = files::read(required_option(file, "DictFile")?, "ths", "thesaurus")?;
+                let text =
+                    files::read_dictionary_file(required_option(file, "DictFile")?, "ths", "thesaurus")?;
                 (
-                    Template::Thesaurus(
+                    DictionaryTemplate::Thesaurus(
                         Thesaurus::parse(&text, other(required_option(name, "Dictionary")?)?)?.into(),
                     ),
                     None,
@@ -121,7 +124,7 @@ impl TsDictionary {
             "dsnowball_lexize" => {
                 let [language, stop_list] = option_values(options, "Snowball", ["Language", "StopWords"])?;
                 let language = required_option(language, "Language")?;
-                (Template::Snowball(Stemmer::for_language(language)?), stop_list)
+                (DictionaryTemplate::Snowball(Stemmer::for_language(language)?), stop_list)
             }
             _ => {
                 let missing =
@@ -134,7 +137,7 @@ impl TsDictionary {
                         "a dictionary with other rules than \"{name}\""
                     )));
                 }
-                (Template::Filter(filter), None)
+                (DictionaryTemplate::Filter(filter), None)
             }
         };
         Ok(TsDictionary { template, stop_words: load_stop_words(stop_list.unwrap_or(""))? })
@@ -150,11 +153,11 @@ impl TsDictionary {
         following: impl Iterator<Item = (usize, &'t str)>,
     ) -> PgResult<LexizeResult> {
         Ok(match &self.template {
-            Template::Filter(filter) => match filter(ctx, &[Datum::text(token)])? {
+            DictionaryTemplate::Filter(filter) => match filter(ctx, &[Datum::text(token)])? {
                 Datum::Array(changed) => LexizeResult::Filtered(arg::<&str>(&changed.elems, 0)?.into()),
                 _ => LexizeResult::Unknown,
             },
-            Template::Thesaurus(thesaurus) => {
+            DictionaryTemplate::Thesaurus(thesaurus) => {
                 let words = std::iter::once((0, token))
                     .chain(following.map(|(distance, word)| (distance, word as &str)));
                 thesaurus
@@ -169,10 +172,10 @@ impl TsDictionary {
     pub(super) fn lexize_word(&self, letters: CtypeRules, token: &str) -> Option<WordLexemes> {
         let lower = letters.lower_text(token);
         match &self.template {
-            Template::Synonym { synonyms, case_sensitive } => {
+            DictionaryTemplate::Synonym { synonyms, case_sensitive } => {
                 synonyms.get(if *case_sensitive { token } else { &lower }).cloned()
             }
-            Template::Ispell(ispell) => {
+            DictionaryTemplate::Ispell(ispell) => {
                 let readings = ispell.analyze_word(&lower);
                 let forms = readings.iter().enumerate().flat_map(|(variant_number, stems)| {
                     stems.iter().map(move |stem| WordLexeme {
@@ -185,10 +188,10 @@ impl TsDictionary {
                     .then(|| forms.filter(|form| !self.stop_words.contains(&form.text)).collect())
             }
             _ if lower.is_empty() || self.stop_words.contains(&lower) => Some(WordLexemes::new()),
-            Template::Simple { accept_non_stop_words: false }
-            | Template::Filter(_)
-            | Template::Thesaurus(_) => None,
-            Template::Snowball(stemmer) if token.len() <= MAX_STEMMED_BYTES => {
+            DictionaryTemplate::Simple { accept_non_stop_words: false }
+            | DictionaryTemplate::Filter(_)
+            | DictionaryTemplate::Thesaurus(_) => None,
+            DictionaryTemplate::Snowball(stemmer) if token.len() <= MAX_STEMMED_BYTES => {
                 Some(WordLexeme::single(stemmer.stem(lower), false))
             }
             _ => Some(WordLexeme::single(lower, false)),
@@ -245,7 +248,7 @@ fn load_stop_words(list: &str) -> PgResult<FxHashSet<String>> {
     if let Some(words) = found {
         return Ok(words.split_ascii_whitespace().map(String::from).collect());
     }
-    let text = CtypeRules::Unicode.lower_text(&files::read(list, "stop", "stop-word")?);
+    let text = CtypeRules::Unicode.lower_text(&files::read_dictionary_file(list, "stop", "stop-word")?);
     Ok(text.lines().filter_map(|line| line.split(char::is_whitespace).next()).map(String::from).collect())
 }
 

@@ -112,7 +112,7 @@ fn write_highlighted_json(
     crate::limits::check_growing_string(out.len())
 }
 
-fn headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn json_headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, mut out) = (json_arg_text(args)?, String::new());
     write_highlighted_json(
         &parse(&text, EscapeMode::Decode)?,
@@ -128,8 +128,8 @@ builtins! {
     "jsonb_string_to_tsvector_byid" = to_tsvector;
     "json_to_tsvector_byid" = to_tsvector;
     "jsonb_to_tsvector_byid" = to_tsvector;
-    "ts_headline_json_byid" = headline;
-    "ts_headline_json_byid_opt" = headline;
-    "ts_headline_jsonb_byid" = headline;
-    "ts_headline_jsonb_byid_opt" = headline;
+    "ts_headline_json_byid" = json_headline;
+    "ts_headline_json_byid_opt" = json_headline;
+    "ts_headline_jsonb_byid" = json_headline;
+    "ts_headline_jsonb_byid_opt" = json_headline;
 }

@@ -12,7 +12,7 @@ pub fn set_directory(path: &str) {
     DICTIONARY_DIRECTORY.get_or_init(|| path.into());
 }
 
-pub(super) fn read(name: &str, extension: &str, kind: &str) -> PgResult<String> {
+pub(super) fn read_dictionary_file(name: &str, extension: &str, kind: &str) -> PgResult<String> {
     if !name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_')) {
         return Err(invalid_parameter_error(format!(
             "invalid text search configuration file name \"{name}\""

@@ -62,7 +62,7 @@ impl HeadlineToken<'_> {
         !self.is_compound() && !matches!(self.kind, Kind::Blank | Kind::Tag)
     }
 
-    fn is_hit(&self) -> bool {
+    fn is_query_match(&self) -> bool {
         self.matched_query_word.is_some() && !self.is_repeat
     }
 
@@ -76,7 +76,7 @@ impl Document for &[HeadlineToken<'_>] {
         self.iter().any(|piece| piece.matches_query_word(word))
     }
 
-    fn find(&self, word: &QueryWord) -> PhraseMatch {
+    fn find_positions(&self, word: &QueryWord) -> PhraseMatch {
         let found: Vec<i32> = self
             .iter()
             .filter(|piece| piece.matches_query_word(word))
@@ -169,7 +169,9 @@ impl<'a> HeadlineGenerator<'a> {
             match piece.kind {
                 Kind::Tag if self.limits.is_some() => out.push(' '),
                 _ if piece.is_compound() || piece.text.is_empty() => {}
-                _ if piece.is_hit() => out.extend([&self.start_marker, piece.text, &self.stop_marker]),
+                _ if piece.is_query_match() => {
+                    out.extend([&self.start_marker, piece.text, &self.stop_marker])
+                }
                 _ => out.push_str(piece.text),
             }
             check_value_size(out.len())?;
@@ -187,7 +189,7 @@ impl<'a> HeadlineGenerator<'a> {
             }
         }
         let mut pieces = Vec::new();
-        DocumentReader::new(self.ctx, self.config)?.read(text, |token| {
+        DocumentReader::new(self.ctx, self.config)?.read_tokens(text, |token| {
             let fits = |word: &&QueryWord| {
                 token.lexemes.iter().any(|form| {
                     if word.is_prefix { form.text.starts_with(&*word.text) } else { *form.text == *word.text }

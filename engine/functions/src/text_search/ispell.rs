@@ -32,7 +32,7 @@ impl Ispell {
                 .iter()
                 .map(|(_, written)| affixes.parse_flags(written))
                 .collect::<PgResult<Vec<_>>>()?;
-            let places = flags.iter().fold(0, |all, flags| all | affixes.word_positions(flags));
+            let places = flags.iter().fold(0, |all, flags| all | affixes.allowed_compound_positions(flags));
             words.insert(homonyms[0].0.clone(), (flags.concat(), places));
         }
         Ok(Ispell { affixes, words })

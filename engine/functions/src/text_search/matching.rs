@@ -41,25 +41,25 @@ pub(crate) trait Document {
     fn contains_word(&self, word: &QueryWord) -> bool;
 
     /// Returns the positions at which the word occurs.
-    fn find(&self, word: &QueryWord) -> PhraseMatch;
+    fn find_positions(&self, word: &QueryWord) -> PhraseMatch;
 }
 
 /// A wrapper around a `tsvector` that checks for interrupts during matching, and reports no more matches once one is
 /// pending. Matching can be slow, because each prefix word in a query may match all of the vector's lexemes.
 struct InterruptibleVector<'v> {
     vector: &'v TsVector,
-    interrupt: OnceCell<PgError>,
+    pending_interrupt: OnceCell<PgError>,
 }
 
 impl InterruptibleVector<'_> {
     fn is_not_interrupted(&self, word: &QueryWord) -> bool {
         if word.is_prefix
-            && self.interrupt.get().is_none()
+            && self.pending_interrupt.get().is_none()
             && let Err(error) = crate::interrupts::check()
         {
-            self.interrupt.get_or_init(|| error);
+            self.pending_interrupt.get_or_init(|| error);
         }
-        self.interrupt.get().is_none()
+        self.pending_interrupt.get().is_none()
     }
 }
 
@@ -69,7 +69,7 @@ impl Document for InterruptibleVector<'_> {
             && matching_lexemes(self.vector, word).any(|lexeme| has_weight(lexeme, word))
     }
 
-    fn find(&self, word: &QueryWord) -> PhraseMatch {
+    fn find_positions(&self, word: &QueryWord) -> PhraseMatch {
         if self.is_not_interrupted(word) { find_word(self.vector, word) } else { PhraseMatch::No }
     }
 }
@@ -79,9 +79,9 @@ impl Document for InterruptibleVector<'_> {
 /// # Errors
 /// Fails if the statement is interrupted.
 pub(crate) fn vector_satisfies(vector: &TsVector, node: &Node) -> PgResult<bool> {
-    let searched = InterruptibleVector { vector, interrupt: OnceCell::new() };
+    let searched = InterruptibleVector { vector, pending_interrupt: OnceCell::new() };
     let is_match = matches(&searched, node);
-    searched.interrupt.into_inner().map_or(Ok(is_match), Err)
+    searched.pending_interrupt.into_inner().map_or(Ok(is_match), Err)
 }
 
 /// Whether the document satisfies the query.
@@ -142,24 +142,26 @@ fn find_word(vector: &TsVector, word: &QueryWord) -> PhraseMatch {
 
 /// Which positions to keep when two lists are merged.
 #[derive(Clone, Copy)]
-struct MergeMode {
+struct PositionMergeMode {
     keep_common: bool,
     keep_left_only: bool,
     keep_right_only: bool,
 }
 
-const KEEP_COMMON: MergeMode = MergeMode { keep_common: true, keep_left_only: false, keep_right_only: false };
-const KEEP_LEFT_ONLY: MergeMode =
-    MergeMode { keep_common: false, keep_left_only: true, keep_right_only: false };
-const KEEP_RIGHT_ONLY: MergeMode =
-    MergeMode { keep_common: false, keep_left_only: false, keep_right_only: true };
-const KEEP_ALL: MergeMode = MergeMode { keep_common: true, keep_left_only: true, keep_right_only: true };
+const KEEP_COMMON: PositionMergeMode =
+    PositionMergeMode { keep_common: true, keep_left_only: false, keep_right_only: false };
+const KEEP_LEFT_ONLY: PositionMergeMode =
+    PositionMergeMode { keep_common: false, keep_left_only: true, keep_right_only: false };
+const KEEP_RIGHT_ONLY: PositionMergeMode =
+    PositionMergeMode { keep_common: false, keep_left_only: false, keep_right_only: true };
+const KEEP_ALL: PositionMergeMode =
+    PositionMergeMode { keep_common: true, keep_left_only: true, keep_right_only: true };
 
 /// Merges two lists of positions, each shifted by an offset.
-fn merge(
+fn merge_positions(
     left: &MatchPositions,
     right: &MatchPositions,
-    keep: MergeMode,
+    keep: PositionMergeMode,
     left_offset: i32,
     right_offset: i32,
 ) -> Vec<i32> {
@@ -202,7 +204,7 @@ fn match_at_positions(positions: Vec<i32>, negated: bool, width: i32) -> PhraseM
 #[recursive::recursive]
 pub(super) fn match_in_phrase(document: &impl Document, node: &Node) -> PhraseMatch {
     match node {
-        Node::Word(word) => document.find(word),
+        Node::Word(word) => document.find_positions(word),
         Node::Not(operand) => match match_in_phrase(document, operand) {
             PhraseMatch::No => {
                 PhraseMatch::Yes(MatchPositions { negated: true, ..MatchPositions::default() })
@@ -254,7 +256,7 @@ fn combine_and(left: &MatchPositions, right: &MatchPositions, join: BinaryOperat
         }
         _ => alignment_offsets(left, right),
     };
-    let merged = |keep| merge(left, right, keep, left_offset, right_offset);
+    let merged = |keep| merge_positions(left, right, keep, left_offset, right_offset);
     match (left.negated, right.negated) {
         (true, true) => match_at_positions(merged(KEEP_ALL), true, width),
         (true, false) => match_at_positions(merged(KEEP_RIGHT_ONLY), false, width),
@@ -265,7 +267,7 @@ fn combine_and(left: &MatchPositions, right: &MatchPositions, join: BinaryOperat
 
 fn combine_or(left: &MatchPositions, right: &MatchPositions) -> PhraseMatch {
     let (left_offset, right_offset, width) = alignment_offsets(left, right);
-    let merged = |keep| merge(left, right, keep, left_offset, right_offset);
+    let merged = |keep| merge_positions(left, right, keep, left_offset, right_offset);
     match (left.negated, right.negated) {
         (true, true) => match_at_positions(merged(KEEP_COMMON), true, width),
         (true, false) => match_at_positions(merged(KEEP_LEFT_ONLY), true, width),

@@ -243,19 +243,19 @@ fn phrase_with_distance(a: &TsQuery, b: &TsQuery, distance: i32) -> PgResult<TsQ
 /// The words of a query, in the order of their bytes.
 pub(crate) fn sorted_words(query: &TsQuery) -> Vec<&str> {
     #[recursive::recursive]
-    fn collect<'a>(node: &'a Node, words: &mut Vec<&'a str>) {
+    fn collect_words<'a>(node: &'a Node, words: &mut Vec<&'a str>) {
         match node {
             Node::Word(word) => words.push(&word.text),
-            Node::Not(operand) => collect(operand, words),
+            Node::Not(operand) => collect_words(operand, words),
             Node::Binary(_, left, right) => {
-                collect(left, words);
-                collect(right, words);
+                collect_words(left, words);
+                collect_words(right, words);
             }
         }
     }
     let mut found = Vec::new();
     if let Some(node) = &query.0 {
-        collect(node, &mut found);
+        collect_words(node, &mut found);
     }
     found.sort_unstable();
     found.dedup();
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn vectors() {
+    fn tsvector_text_forms() {
         for (text, expected) in [
             ("1 2", "'1' '2'"),
             ("'1 \\'2' ' 3' 4 ", "' 3' '1 ''2' '4'"),
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn matching() {
+    fn tsvector_matches_tsquery() {
         for (vector, query, expected) in [
             ("a b:89  ca:23A,64b d:34c", "d:AC & ca:C", false),
             ("a b:89  ca:23A,64b d:34c", "d:AC & c:*CB", true),

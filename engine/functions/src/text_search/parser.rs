@@ -176,13 +176,13 @@ impl<'a> Tokenizer<'a> {
     }
 
     fn scan_hyphenated_word(&self, first_end: usize) -> Option<TokenMatch> {
-        let next = |end: &usize| self.part_end(self.skip_literal(*end, "-")?);
+        let next = |end: &usize| self.hyphenated_part_end(self.skip_literal(*end, "-")?);
         let end = std::iter::successors(next(&first_end), next).last()?;
         Some(self.classify_word(end, [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]))
     }
 
     /// Returns the end of the part of a hyphenated word that begins at `start`. Digits alone do not count as a part.
-    fn part_end(&self, start: usize) -> Option<usize> {
+    fn hyphenated_part_end(&self, start: usize) -> Option<usize> {
         self.char_at(start).filter(|c| self.is_alphanumeric(*c))?;
         Some(self.end_of_run(start, |c| self.can_continue_word(c)))
             .filter(|end| self.skip_digits(start) != Some(*end))
@@ -197,9 +197,10 @@ impl<'a> Tokenizer<'a> {
             Some(end) => {
                 self.char_at(end).filter(|c| self.can_continue_word(*c)).map(|_| (Kind::Blank, end))?
             }
-            None => {
-                self.classify_word(self.part_end(self.offset)?, [Kind::AsciiPart, Kind::Part, Kind::NumPart])
-            }
+            None => self.classify_word(
+                self.hyphenated_part_end(self.offset)?,
+                [Kind::AsciiPart, Kind::Part, Kind::NumPart],
+            ),
         };
         self.in_hyphenated_word = true;
         Some(found)

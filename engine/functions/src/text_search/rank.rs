@@ -234,7 +234,7 @@ impl Document for CoverCandidate<'_> {
         !self.positions(word).is_empty()
     }
 
-    fn find(&self, word: &QueryWord) -> PhraseMatch {
+    fn find_positions(&self, word: &QueryWord) -> PhraseMatch {
         match self.positions(word) {
             [] => PhraseMatch::No,
             positions => PhraseMatch::Yes(MatchPositions::for_word(positions.to_vec())),

@@ -118,7 +118,7 @@ struct RewriteRule<'a> {
 }
 
 impl RewriteRule<'_> {
-    fn substitute(&mut self) -> PgResult<Option<NaryQuery>> {
+    fn instantiate_substitute(&mut self) -> PgResult<Option<NaryQuery>> {
         let left = self.node_budget.checked_sub(self.substitute.node_count());
         *self.node_budget =
             left.ok_or_else(|| PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "tsquery is too large"))?;
@@ -130,11 +130,11 @@ impl RewriteRule<'_> {
     #[recursive::recursive]
     fn apply(&mut self, term: NaryQuery) -> PgResult<Option<NaryQuery>> {
         if term.compare(&self.target).is_eq() {
-            return self.substitute();
+            return self.instantiate_substitute();
         }
         let NaryQuery::Operator(join, mut operands) = term else { return Ok(Some(term)) };
         let new = if self.remove_target_operands(join, &mut operands) {
-            self.substitute()?.map(NaryQuery::sorted)
+            self.instantiate_substitute()?.map(NaryQuery::sorted)
         } else {
             None
         };
@@ -174,19 +174,19 @@ pub fn rewrite_by_rules<'r>(
     query: &TsQuery,
     rules: impl IntoIterator<Item = (&'r TsQuery, &'r TsQuery)>,
 ) -> PgResult<TsQuery> {
-    check_heights(&[query])?;
+    check_query_heights(&[query])?;
     let (mut term, mut room) = (query.0.as_ref().map(normalized_query), MAX_NODES);
     for (target, substitute) in rules {
         ctx.env.check_interrupts()?;
-        check_heights(&[target, substitute])?;
+        check_query_heights(&[target, substitute])?;
         let Some(target) = target.0.as_ref().map(normalized_query) else { continue };
         let Some(before) = term.take() else { break };
         term = RewriteRule { target, substitute, node_budget: &mut room }
             .apply(before)?
             .map(|term| term.flattened().sorted());
-        check_height(term.as_ref())?;
+        check_nary_query_height(term.as_ref())?;
     }
-    check_height(term.as_ref())?;
+    check_nary_query_height(term.as_ref())?;
     Ok(TsQuery(term.and_then(NaryQuery::into_node)))
 }
 
@@ -194,11 +194,11 @@ fn normalized_query(node: &Node) -> NaryQuery {
     NaryQuery::from_node(node).flattened().sorted()
 }
 
-fn check_height(term: Option<&NaryQuery>) -> PgResult<()> {
+fn check_nary_query_height(term: Option<&NaryQuery>) -> PgResult<()> {
     check_height_limit(term.map_or(0, NaryQuery::height))
 }
 
-fn check_heights(queries: &[&TsQuery]) -> PgResult<()> {
+fn check_query_heights(queries: &[&TsQuery]) -> PgResult<()> {
     queries.iter().try_for_each(|query| check_height_limit(query.0.as_ref().map_or(0, Node::height)))
 }
 
@@ -207,12 +207,12 @@ fn check_height_limit(height: usize) -> PgResult<()> {
 }
 
 fn ts_rewrite(query: &TsQuery, target: &TsQuery, substitute: &TsQuery) -> PgResult<TsQuery> {
-    check_heights(&[query, target, substitute])?;
+    check_query_heights(&[query, target, substitute])?;
     let (Some(node), Some(target)) = (&query.0, &target.0) else { return Ok(query.clone()) };
     let mut room = MAX_NODES;
     let term = RewriteRule { target: normalized_query(target), substitute, node_budget: &mut room }
         .apply(normalized_query(node))?;
-    check_height(term.as_ref())?;
+    check_nary_query_height(term.as_ref())?;
     Ok(TsQuery(term.and_then(NaryQuery::into_node)))
 }
 

@@ -46,7 +46,7 @@ impl<'c> DocumentReader<'c> {
         Ok(DocumentReader { ctx, ctype_rules, mapping, dictionaries: FxHashMap::default(), last_position: 0 })
     }
 
-    pub(crate) fn read<'t>(
+    pub(crate) fn read_tokens<'t>(
         &mut self,
         text: &'t str,
         mut each: impl FnMut(AnalyzedToken<'t>) -> PgResult<()>,
@@ -54,7 +54,7 @@ impl<'c> DocumentReader<'c> {
         let (mut tokens, mut ahead) = (Tokenizer::new(text, self.ctype_rules).fuse(), VecDeque::new());
         while let Some((kind, text)) = ahead.pop_front().or_else(|| tokens.next()) {
             self.ctx.env.check_interrupts()?;
-            if !self.check_word_length(text) {
+            if !self.accept_word_length(text) {
                 continue;
             }
             let mut peek = |distance: usize| {
@@ -97,12 +97,12 @@ impl<'c> DocumentReader<'c> {
         mut lexemes: WordLexemes,
     ) -> AnalyzedToken<'t> {
         // Check the length again, because lower-casing may add bytes.
-        lexemes.retain(|form| self.check_word_length(&form.text));
+        lexemes.retain(|form| self.accept_word_length(&form.text));
         self.last_position = (self.last_position + 1).min(MAX_POSITION);
         AnalyzedToken { kind, text, lexemes, position: self.last_position }
     }
 
-    fn check_word_length(&self, word: &str) -> bool {
+    fn accept_word_length(&self, word: &str) -> bool {
         if word.len() >= MAX_LEXEME_BYTES {
             let detail = format!("Words longer than {MAX_LEXEME_BYTES} characters are ignored.");
             let message = "word is too long to be indexed";
@@ -155,7 +155,7 @@ pub fn texts_to_tsvector(
     let mut found: std::collections::HashMap<String, Vec<Position>> = Default::default();
     for text in texts {
         let mut has_lexemes = false;
-        reader.read(text.as_ref(), |token| {
+        reader.read_tokens(text.as_ref(), |token| {
             for form in token.lexemes {
                 has_lexemes = true;
                 let positions = found.entry(form.text).or_default();
@@ -177,7 +177,7 @@ fn to_tsvector(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<Ts
 }
 
 /// Checks that a parser's OID or name refers to the default parser.
-fn check_parser(parser: &Datum) -> PgResult<()> {
+fn check_is_default_parser(parser: &Datum) -> PgResult<()> {
     let name = match parser {
         Datum::Oid(DEFAULT_PARSER_OID) => return Ok(()),
         Datum::Oid(other) => format!("with OID {other}"),
@@ -215,13 +215,13 @@ fn token_rows<'t, const N: usize>(
 }
 
 fn ts_parse(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    check_parser(arg(args, 0)?)?;
+    check_is_default_parser(arg(args, 0)?)?;
     let tokens = Tokenizer::new(arg(args, 1)?, CtypeRules::for_database(ctx.env));
     token_rows(["token"], tokens.map(|(kind, text)| (kind as i32, [text])))
 }
 
 fn ts_token_type(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    check_parser(arg(args, 0)?)?;
+    check_is_default_parser(arg(args, 0)?)?;
     let rows = TOKEN_TYPES.iter().map(|&(number, alias, description)| (number, [alias, description]));
     token_rows(["alias", "description"], rows)
 }

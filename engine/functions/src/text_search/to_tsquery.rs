@@ -31,7 +31,7 @@ impl QueryWithStopWords {
 
 /// Returns the tree height of an operator whose operand has this height. Also counts the stack space needed to traverse
 /// that tree against the memory limit, because the allocator does not see stack memory.
-fn reserve_parent_level(operand_height: usize) -> PgResult<usize> {
+fn reserve_stack_for_parent(operand_height: usize) -> PgResult<usize> {
     const STACK_BYTES_PER_LEVEL: usize = 512;
     let height = parent_height(operand_height)?;
     if height.is_multiple_of(crate::memory::MEASUREMENT_STEP_BYTES / STACK_BYTES_PER_LEVEL) {
@@ -45,11 +45,11 @@ fn join(
     left: QueryWithStopWords,
     right: QueryWithStopWords,
 ) -> PgResult<QueryWithStopWords> {
-    let height = reserve_parent_level(left.height().max(right.height()))?;
+    let height = reserve_stack_for_parent(left.height().max(right.height()))?;
     Ok(QueryWithStopWords::Binary(join, left.into(), right.into(), height))
 }
 
-fn append(
+fn append_operand(
     made: &mut Option<QueryWithStopWords>,
     by: BinaryOperator,
     more: QueryWithStopWords,
@@ -62,7 +62,7 @@ fn append(
 }
 
 fn not(operand: QueryWithStopWords) -> PgResult<QueryWithStopWords> {
-    let height = reserve_parent_level(operand.height())?;
+    let height = reserve_stack_for_parent(operand.height())?;
     Ok(QueryWithStopWords::Not(operand.into(), height))
 }
 
@@ -74,7 +74,7 @@ fn lexize_operand(
     by: BinaryOperator,
 ) -> PgResult<QueryWithStopWords> {
     let (mut made, mut last) = (None, 0);
-    DocumentReader::new(ctx, config)?.read(&word.text, |token| {
+    DocumentReader::new(ctx, config)?.read_tokens(&word.text, |token| {
         let mut found = None;
         for reading in token.lexemes.chunk_by(|a, b| a.variant_number == b.variant_number) {
             let mut all = None;
@@ -84,15 +84,15 @@ fn lexize_operand(
                     is_prefix: word.is_prefix || form.is_prefix,
                     ..*word
                 };
-                append(&mut all, BinaryOperator::And, QueryWithStopWords::Word(part))?;
+                append_operand(&mut all, BinaryOperator::And, QueryWithStopWords::Word(part))?;
             }
-            append(&mut found, BinaryOperator::Or, all.unwrap_or(QueryWithStopWords::StopWord))?;
+            append_operand(&mut found, BinaryOperator::Or, all.unwrap_or(QueryWithStopWords::StopWord))?;
         }
         let Some(found) = found else { return Ok(()) };
         // Stop words between two lexemes add to the phrase distance.
         let by = if by == BinaryOperator::And { by } else { BinaryOperator::Phrase(token.position - last) };
         last = token.position;
-        append(&mut made, by, found)
+        append_operand(&mut made, by, found)
     })?;
     Ok(made.unwrap_or(QueryWithStopWords::StopWord))
 }

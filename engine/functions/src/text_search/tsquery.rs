@@ -77,7 +77,7 @@ pub(crate) static TSQUERY_IO: TypeIo = TypeIo {
     output: |datum, _, out| {
         if let Some(node) = &as_tsquery(datum)?.0 {
             let mut text = String::new();
-            write(node, 0, false, &mut text);
+            write_node(node, 0, false, &mut text);
             out.extend(text.into_bytes());
         }
         Ok(())
@@ -264,7 +264,7 @@ pub(crate) fn invalid_distance_error() -> PgError {
 }
 
 #[recursive::recursive]
-fn write(node: &Node, parent: u8, right_of_phrase: bool, out: &mut String) {
+fn write_node(node: &Node, parent: u8, right_of_phrase: bool, out: &mut String) {
     match node {
         Node::Word(word) => {
             write_quoted(&word.text, out);
@@ -281,21 +281,21 @@ fn write(node: &Node, parent: u8, right_of_phrase: bool, out: &mut String) {
         Node::Not(operand) => {
             let wrapped = NOT_OPERATOR_PRIORITY < parent;
             out.push_str(if wrapped { "( !" } else { "!" });
-            write(operand, NOT_OPERATOR_PRIORITY, false, out);
+            write_node(operand, NOT_OPERATOR_PRIORITY, false, out);
             out.push_str(if wrapped { " )" } else { "" });
         }
         Node::Binary(join, left, right) => {
             let is_phrase = matches!(join, BinaryOperator::Phrase(_));
             let wrapped = join.priority() < parent || is_phrase && right_of_phrase;
             out.push_str(if wrapped { "( " } else { "" });
-            write(left, join.priority(), false, out);
+            write_node(left, join.priority(), false, out);
             match join {
                 BinaryOperator::And => out.push_str(" & "),
                 BinaryOperator::Or => out.push_str(" | "),
                 BinaryOperator::Phrase(1) => out.push_str(" <-> "),
                 BinaryOperator::Phrase(distance) => out.push_str(&format!(" <{distance}> ")),
             }
-            write(right, join.priority(), is_phrase, out);
+            write_node(right, join.priority(), is_phrase, out);
             out.push_str(if wrapped { " )" } else { "" });
         }
     }

@@ -73,7 +73,7 @@ pub(crate) fn weight_from_letter(letter: u8) -> Option<u8> {
 }
 
 /// A parsed word of a `tsvector` or `tsquery`, and the remaining input.
-pub(crate) struct Word<'a> {
+pub(crate) struct ParsedWord<'a> {
     pub(crate) text: String,
     pub(crate) rest: &'a str,
 }
@@ -88,7 +88,7 @@ fn syntax_error(is_query: bool, whole: &str) -> PgError {
 ///
 /// # Errors
 /// `42601` for malformed words.
-pub(crate) fn read_word<'a>(text: &'a str, is_query: bool, whole: &str) -> PgResult<Word<'a>> {
+pub(crate) fn read_word<'a>(text: &'a str, is_query: bool, whole: &str) -> PgResult<ParsedWord<'a>> {
     let malformed = || syntax_error(is_query, whole);
     let is_operator = |c: char| is_query && matches!(c, '!' | '&' | '|' | '(' | ')' | '<');
     let mut word = String::new();
@@ -114,7 +114,7 @@ pub(crate) fn read_word<'a>(text: &'a str, is_query: bool, whole: &str) -> PgRes
                     if word.is_empty() {
                         return Err(malformed());
                     }
-                    return Ok(Word { text: word, rest: &text[at + 1..] });
+                    return Ok(ParsedWord { text: word, rest: &text[at + 1..] });
                 }
                 word.push('\'');
             }
@@ -123,17 +123,17 @@ pub(crate) fn read_word<'a>(text: &'a str, is_query: bool, whole: &str) -> PgRes
                 return if word.is_empty() {
                     Err(malformed())
                 } else {
-                    Ok(Word { text: word, rest: &text[at..] })
+                    Ok(ParsedWord { text: word, rest: &text[at..] })
                 };
             }
             _ if !quoted && (is_c_space(c) || is_operator(c)) => {
-                return Ok(Word { text: word, rest: &text[at..] });
+                return Ok(ParsedWord { text: word, rest: &text[at..] });
             }
             _ => word.push(c),
         }
         is_first = false;
     }
-    if quoted { Err(malformed()) } else { Ok(Word { text: word, rest: "" }) }
+    if quoted { Err(malformed()) } else { Ok(ParsedWord { text: word, rest: "" }) }
 }
 
 /// Parses the positions after a word, such as `:1A,2B`.

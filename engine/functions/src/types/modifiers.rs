@@ -61,7 +61,7 @@ fn parse_modifier_array(array: &ArrayValue) -> PgResult<Vec<i32>> {
     array.elems.iter().map(parse).collect()
 }
 
-fn single_modifier(array: &ArrayValue) -> PgResult<i32> {
+fn parse_single_modifier(array: &ArrayValue) -> PgResult<i32> {
     match parse_modifier_array(array)?[..] {
         [number] => Ok(number),
         _ => Err(invalid_parameter_error("invalid type modifier")),
@@ -69,7 +69,7 @@ fn single_modifier(array: &ArrayValue) -> PgResult<i32> {
 }
 
 fn parse_length_modifier(array: &ArrayValue, type_name: &str, limit: i32) -> PgResult<i32> {
-    let length = single_modifier(array)?;
+    let length = parse_single_modifier(array)?;
     if length < 1 {
         return Err(invalid_parameter_error(format!("length for type {type_name} must be at least 1")));
     }
@@ -134,19 +134,19 @@ fn check_time_precision(
 const WITH_TIME_ZONE_SUFFIX: &str = " WITH TIME ZONE";
 
 fn timestamp_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    check_time_precision(ctx, single_modifier(array)?, "TIMESTAMP", "")
+    check_time_precision(ctx, parse_single_modifier(array)?, "TIMESTAMP", "")
 }
 
 fn timestamptz_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    check_time_precision(ctx, single_modifier(array)?, "TIMESTAMP", WITH_TIME_ZONE_SUFFIX)
+    check_time_precision(ctx, parse_single_modifier(array)?, "TIMESTAMP", WITH_TIME_ZONE_SUFFIX)
 }
 
 fn time_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    check_time_precision(ctx, single_modifier(array)?, "TIME", "")
+    check_time_precision(ctx, parse_single_modifier(array)?, "TIME", "")
 }
 
 fn timetz_typmod_in(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<i32> {
-    check_time_precision(ctx, single_modifier(array)?, "TIME", WITH_TIME_ZONE_SUFFIX)
+    check_time_precision(ctx, parse_single_modifier(array)?, "TIME", WITH_TIME_ZONE_SUFFIX)
 }
 
 fn without_zone_typmod_out(typmod: i32) -> String {

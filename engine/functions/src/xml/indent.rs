@@ -12,7 +12,7 @@ const MAX_INDENT_LEVEL: usize = 30;
 
 /// Formats a well-formed text with each element on its own line, except inside elements that contain text.
 pub(super) fn indent_xml(text: &str, is_document: bool) -> PgResult<String> {
-    let (declaration, body) = Declaration::split(text);
+    let (declaration, body) = Declaration::split_from_body(text);
     let (doctype, mut out) = (find_doctype(body)?, String::new());
     if !is_document && doctype.is_none() {
         let document = parse_tree(&format!("<content>{body}</content>"))?;
@@ -21,7 +21,7 @@ pub(super) fn indent_xml(text: &str, is_document: bool) -> PgResult<String> {
             if !out.is_empty() && document.nodes[child].kind != Kind::Text {
                 out.push('\n');
             }
-            write(&document, child, Some(0), &mut out)?;
+            write_indented(&document, child, Some(0), &mut out)?;
         }
         return Ok(out);
     }
@@ -36,7 +36,7 @@ pub(super) fn indent_xml(text: &str, is_document: bool) -> PgResult<String> {
         if let Some((_, doctype)) = doctype.as_ref().filter(|(before, _)| *before == place) {
             out.extend(["<!DOCTYPE ", doctype.trim(), ">\n"]);
         }
-        write(&document, child, Some(0), &mut out)?;
+        write_indented(&document, child, Some(0), &mut out)?;
         out.push('\n');
     }
     out.truncate(out.len().saturating_sub(is_document.into()));
@@ -93,7 +93,7 @@ fn significant_children(document: &Document, at: usize) -> Vec<usize> {
 
 /// Writes a node with indentation. `level` is its indentation level, or `None` where no whitespace may be added.
 #[recursive::recursive]
-fn write(document: &Document, at: usize, level: Option<usize>, out: &mut String) -> PgResult<()> {
+fn write_indented(document: &Document, at: usize, level: Option<usize>, out: &mut String) -> PgResult<()> {
     crate::interrupts::check()?;
     if document.nodes[at].kind != Kind::Element {
         return push_text(out, &document.to_xml(at.into()));
@@ -110,7 +110,7 @@ fn write(document: &Document, at: usize, level: Option<usize>, out: &mut String)
     let inner = level.map(|level| level + 1);
     for child in children {
         write_newline_and_indent(inner, out)?;
-        write(document, child, inner, out)?;
+        write_indented(document, child, inner, out)?;
     }
     write_newline_and_indent(level, out)?;
     out.extend(["</", &document.nodes[at].name, ">"]);

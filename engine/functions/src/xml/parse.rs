@@ -68,7 +68,7 @@ struct Parser<'t> {
     /// The elements whose end tag has not been read yet: each one's name, offset in the text and node index.
     open_elements: Vec<(&'t str, usize, usize)>,
     /// The namespace declarations in scope for each prefix, the innermost last.
-    prefixes: HashMap<String, Vec<usize>>,
+    namespaces_by_prefix: HashMap<String, Vec<usize>>,
     nodes: Vec<Node>,
     errors: Vec<String>,
     warnings: Vec<String>,
@@ -218,7 +218,7 @@ impl<'t> Parser<'t> {
                 _ => self.push_node(Kind::Attribute, key, &value)?,
             }
         }
-        (node..self.nodes.len()).for_each(|named| self.resolve_prefix(named, end));
+        (node..self.nodes.len()).for_each(|named| self.resolve_namespace_prefix(named, end));
         Ok(())
     }
 
@@ -232,14 +232,14 @@ impl<'t> Parser<'t> {
         {
             self.warnings.push(self.format_with_location(at, &format!("xmlns: URI {uri} is not absolute")));
         }
-        self.prefixes.entry(prefix.into()).or_default().push(self.nodes.len());
+        self.namespaces_by_prefix.entry(prefix.into()).or_default().push(self.nodes.len());
         self.push_node(Kind::Namespace, prefix, uri)
     }
 
-    fn resolve_prefix(&mut self, named: usize, at: usize) {
+    fn resolve_namespace_prefix(&mut self, named: usize, at: usize) {
         let node = &self.nodes[named];
         let (prefix, local) = node.name.split_once(':').unwrap_or(("", ""));
-        match self.prefixes.get(prefix).and_then(|declared| declared.last()) {
+        match self.namespaces_by_prefix.get(prefix).and_then(|declared| declared.last()) {
             Some(declared) if node.kind == Kind::Element || !prefix.is_empty() => {
                 self.nodes[named].namespace_node_index = *declared
             }
@@ -266,7 +266,10 @@ impl<'t> Parser<'t> {
         if self.builds_tree {
             self.nodes[node].subtree_end = self.nodes.len();
             for own in self.nodes[node + 1..].iter().take_while(|own| !own.is_child_node()) {
-                self.prefixes.get_mut(&own.name).filter(|_| own.kind == Kind::Namespace).map(Vec::pop);
+                self.namespaces_by_prefix
+                    .get_mut(&own.name)
+                    .filter(|_| own.kind == Kind::Namespace)
+                    .map(Vec::pop);
             }
         }
     }

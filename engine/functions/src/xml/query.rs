@@ -13,7 +13,7 @@ use std::collections::HashMap;
 /// The number of function arguments that describe one XMLTABLE column: its name, a NULL of its type, whether it is NOT
 /// NULL (NULL means FOR ORDINALITY), whether it has a path, the path, and the default. Before the columns come the row
 /// path, the document, an array of namespace prefixes, and a URI for each prefix.
-pub const TABLE_COLUMN_ARGS: usize = 6;
+pub const ARGS_PER_XMLTABLE_COLUMN: usize = 6;
 
 fn parse_xpath(text: &str, if_empty: &str) -> PgResult<syntax::Expr> {
     if text.is_empty() { Err(PgError::new(code::DATA_EXCEPTION, if_empty)) } else { syntax::parse(text) }
@@ -74,7 +74,7 @@ fn xml_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     )?;
     let mut columns = Vec::new();
     for [name, _, not_null, _, text, default] in
-        rest.get(prefixes.elems.len()..).unwrap_or(&[]).as_chunks::<TABLE_COLUMN_ARGS>().0
+        rest.get(prefixes.elems.len()..).unwrap_or(&[]).as_chunks::<ARGS_PER_XMLTABLE_COLUMN>().0
     {
         let name = name.as_str()?;
         let text = require_non_null(text, "column filter expression must not be null")

@@ -108,7 +108,7 @@ impl Document {
         let outside = used.filter(|used| {
             (XML_PREFIX_NODE_INDEX + 1..at).contains(used) && !self.nodes[*used].value.is_empty()
         });
-        self.write(at, &Vec::from_iter(outside.filter(|used| seen.insert(*used))), &mut out);
+        self.write_node(at, &Vec::from_iter(outside.filter(|used| seen.insert(*used))), &mut out);
         out
     }
 
@@ -130,12 +130,12 @@ impl Document {
     }
 
     #[recursive::recursive]
-    fn write(&self, at: usize, inherited: &[usize], out: &mut String) {
+    fn write_node(&self, at: usize, inherited: &[usize], out: &mut String) {
         let Node { kind, name, value, .. } = &self.nodes[at];
         match kind {
             Kind::Root => {
                 for child in self.children(at, at + 1) {
-                    self.write(child, &[], out);
+                    self.write_node(child, &[], out);
                     out.push('\n');
                 }
             }
@@ -145,7 +145,7 @@ impl Document {
                     return out.push_str("/>");
                 }
                 out.push('>');
-                self.children(at, at + 1).for_each(|child| self.write(child, &[], out));
+                self.children(at, at + 1).for_each(|child| self.write_node(child, &[], out));
                 out.extend(["</", name, ">"]);
             }
             Kind::Text | Kind::Attribute | Kind::Namespace => out.push_str(&escape_text(value)),

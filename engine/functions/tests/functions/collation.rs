@@ -1,7 +1,7 @@
 //! Tests of sort keys. They are stored in indexes, so they must sort like the comparison function and must never
 //! change.
 
-use redoubt_functions::collation::{Collation, Collator, Version};
+use redoubt_functions::collation::{Collation, Collator, CollatorVersion};
 use redoubt_functions::random::Prng;
 
 const LOCALES: [&str; 9] = [
@@ -53,13 +53,13 @@ fn sort_keys_are_stable_for_the_version() {
     let keys = collators().flat_map(|(_, collator)| words.iter().map(|word| collator.sort_key(word)));
     let checksum = keys.fold(0, |sum, key| crc32c::crc32c_append(sum, &key));
     assert_eq!(
-        (Version::Icu.name(), checksum),
+        (CollatorVersion::Icu.name(), checksum),
         ("icu4x-2.4", 1_388_508_643),
         "see docs/decisions/0030-collations.md"
     );
 }
 
-fn glibc_collator(locale: &str, version: Version) -> &'static Collator {
+fn glibc_collator(locale: &str, version: CollatorVersion) -> &'static Collator {
     Collation::libc(locale, "C", Some(version.name())).unwrap().collator.unwrap()
 }
 
@@ -67,9 +67,11 @@ fn glibc_collator(locale: &str, version: Version) -> &'static Collator {
 fn glibc_keys_agree_with_comparisons_and_round_trip() {
     let mut words = sample_words();
     words.extend(["a".repeat(100), "aB-".repeat(40), format!("{}A{}_", "я".repeat(32), "1".repeat(65))]);
-    for (locale, version) in
-        [("en_US", Version::Glibc226), ("cs_CZ", Version::Glibc228), ("ja_JP", Version::Glibc228)]
-    {
+    for (locale, version) in [
+        ("en_US", CollatorVersion::Glibc226),
+        ("cs_CZ", CollatorVersion::Glibc228),
+        ("ja_JP", CollatorVersion::Glibc228),
+    ] {
         let collator = glibc_collator(locale, version);
         assert_eq!(Collator::named(&collator.name(), true).unwrap(), collator);
         words.sort_by_cached_key(|word| collator.sort_key(word));
@@ -95,11 +97,11 @@ fn glibc_keys_are_stable_for_each_version() {
     }
     words.extend(('\u{1}'..'\u{20000}').filter(|c| *c != '\n').map(String::from));
     for (locale, version, expected) in [
-        ("en_US", Version::Glibc228, 8_975_993_711_535_178_048_u64),
-        ("en_US", Version::Glibc226, 13_841_696_002_460_809_966),
-        ("cs_CZ", Version::Glibc228, 6_469_946_336_689_805_589),
-        ("ja_JP", Version::Glibc228, 17_151_326_427_262_419_507),
-        ("zh_CN", Version::Glibc226, 18_234_680_386_704_028_713),
+        ("en_US", CollatorVersion::Glibc228, 8_975_993_711_535_178_048_u64),
+        ("en_US", CollatorVersion::Glibc226, 13_841_696_002_460_809_966),
+        ("cs_CZ", CollatorVersion::Glibc228, 6_469_946_336_689_805_589),
+        ("ja_JP", CollatorVersion::Glibc228, 17_151_326_427_262_419_507),
+        ("zh_CN", CollatorVersion::Glibc226, 18_234_680_386_704_028_713),
     ] {
         let collator = glibc_collator(locale, version);
         let mut keys = Vec::from_iter(words.iter().map(|word| collator.sort_key(word)));
@@ -116,13 +118,13 @@ fn glibc_keys_are_stable_for_each_version() {
 fn glibc_character_order_is_stable_for_each_version() {
     let mut characters = Vec::from_iter(('\u{1}'..'\u{20000}').map(String::from));
     for (locale, version, expected) in [
-        ("en_US", Version::Glibc228, 12_200_575_288_060_818_145_u64),
-        ("en_US", Version::Glibc226, 14_911_332_821_599_350_357),
-        ("cs_CZ", Version::Glibc228, 18_359_567_578_427_874_929),
-        ("ja_JP", Version::Glibc228, 12_826_134_729_900_214_629),
-        ("zh_CN", Version::Glibc226, 1_145_177_041_698_168_573),
-        ("da_DK", Version::Glibc228, 9_883_240_436_130_506_323),
-        ("th_TH", Version::Glibc226, 13_204_580_932_500_110_427),
+        ("en_US", CollatorVersion::Glibc228, 12_200_575_288_060_818_145_u64),
+        ("en_US", CollatorVersion::Glibc226, 14_911_332_821_599_350_357),
+        ("cs_CZ", CollatorVersion::Glibc228, 18_359_567_578_427_874_929),
+        ("ja_JP", CollatorVersion::Glibc228, 12_826_134_729_900_214_629),
+        ("zh_CN", CollatorVersion::Glibc226, 1_145_177_041_698_168_573),
+        ("da_DK", CollatorVersion::Glibc228, 9_883_240_436_130_506_323),
+        ("th_TH", CollatorVersion::Glibc226, 13_204_580_932_500_110_427),
     ] {
         let collator = glibc_collator(locale, version);
         characters.sort_by_cached_key(|text| collator.sort_key(text));

@@ -147,7 +147,7 @@ struct Report {
 }
 
 impl Report {
-    fn compare(&mut self, group: &str, what: impl Fn() -> String, ours: &str, server: &str) {
+    fn compare_and_record(&mut self, group: &str, what: impl Fn() -> String, ours: &str, server: &str) {
         if ours.starts_with("0A000") && ours.ends_with("is not supported yet") {
             self.not_implemented_count += 1;
             return;
@@ -218,7 +218,7 @@ fn compare_texts(client: &mut Client, env: &PlainEnv, report: &mut Report) {
             .collect();
         for (text, answer) in inputs.iter().zip(client.pipeline(&queries)) {
             let ours = format_local_result(io::input(info.oid, -1, text, env), info.oid, env);
-            report.compare(&info.name, || text.clone(), &ours, &format_server_result(&answer));
+            report.compare_and_record(&info.name, || text.clone(), &ours, &format_server_result(&answer));
         }
     }
 }
@@ -270,7 +270,7 @@ fn binary_formats() {
                 }
                 Err(error) => format!("{} {}", error.code(), error.message()),
             };
-            report.compare(&info.name, || text.to_owned(), &ours, &format_server_result(&answer));
+            report.compare_and_record(&info.name, || text.to_owned(), &ours, &format_server_result(&answer));
         }
     }
     report.finish();
@@ -450,7 +450,7 @@ fn compare_calls(
         let ours = format_local_result(ours, result, env);
         let server = format_server_result(&answer);
         if ours == server || !is_expected_difference(&function.symbol, &ours, &server) {
-            report.compare(&function.symbol, || sql.clone(), &ours, &server);
+            report.compare_and_record(&function.symbol, || sql.clone(), &ours, &server);
         }
     }
 }
@@ -461,7 +461,7 @@ fn sample_texts(symbol: &str, index: usize) -> Vec<&'static str> {
     if symbol.contains("regex") {
         let replaces = symbol.contains("replace");
         match index {
-            0 => regex_texts::TEXTS.to_vec(),
+            0 => regex_texts::SUBJECT_TEXTS.to_vec(),
             1 => regex_texts::PATTERNS.to_vec(),
             2 if replaces => regex_texts::REPLACEMENTS.to_vec(),
             _ => regex_texts::FLAGS.to_vec(),
@@ -478,7 +478,7 @@ fn sample_texts(symbol: &str, index: usize) -> Vec<&'static str> {
         && (symbol.contains("extract") || symbol.contains("part") || symbol.contains("trunc"))
         && index == 0
     {
-        pools::units().to_vec()
+        pools::datetime_unit_names().to_vec()
     } else if symbol.contains("zone") {
         pools::zones().to_vec()
     } else {

@@ -18,8 +18,8 @@ const MAX_OVERRUN_BYTES: i64 = 16 << 20;
 
 /// The value of [`Account::victim_state`] while the statement has not been chosen to be aborted to free memory.
 const NOT_VICTIM: u8 = 0;
-const VICTIM: u8 = 1;
-const FAILING: u8 = 2;
+const CHOSEN_AS_VICTIM: u8 = 1;
+const VICTIM_FAILING: u8 = 2;
 
 /// The session that owns an account. Any thread may call these methods.
 pub trait AccountOwner: Send + Sync {
@@ -52,7 +52,7 @@ pub struct Account {
     overrun_start_bytes: Mutex<Option<(i64, i64)>>,
     /// Whether the account is listed among the large running statements (`budget.rs`) or has reserved memory
     /// (`headroom.rs`). If so, that registration must be removed when its statement ends.
-    pub(super) is_registered: AtomicBool,
+    pub(super) needs_cleanup_after_statement: AtomicBool,
     victim_state: AtomicU8,
     pub(super) caches: CacheAccounting,
 }
@@ -79,7 +79,7 @@ impl Account {
             lowest_bytes: AtomicI64::new(0),
             last_checked_bytes: AtomicI64::new(0),
             overrun_start_bytes: Mutex::new(None),
-            is_registered: AtomicBool::new(false),
+            needs_cleanup_after_statement: AtomicBool::new(false),
             victim_state: AtomicU8::new(NOT_VICTIM),
             caches: CacheAccounting::default(),
         })
@@ -113,7 +113,7 @@ impl Account {
     }
 
     #[inline]
-    pub(super) fn add(&self, bytes: i64) {
+    pub(super) fn add_bytes(&self, bytes: i64) {
         self.used_bytes.fetch_add(bytes, Relaxed);
     }
 
@@ -136,7 +136,7 @@ impl Account {
     #[inline]
     pub(super) fn end_statement(self: &Arc<Self>, uncharged_bytes: i64) {
         self.statement_start_bytes.store(NO_STATEMENT, Relaxed);
-        if self.is_registered.load(Relaxed) {
+        if self.needs_cleanup_after_statement.load(Relaxed) {
             headroom::release(self);
             budget::remove(self);
         }
@@ -152,7 +152,7 @@ impl Account {
         let held = self.used_bytes.load(Relaxed);
         self.peak_statement_bytes.fetch_max(self.statement_bytes() as i64, Relaxed);
         // The statement has handled its error, so the count now shows the memory that remains.
-        let _ = self.victim_state.compare_exchange(FAILING, NOT_VICTIM, SeqCst, SeqCst);
+        let _ = self.victim_state.compare_exchange(VICTIM_FAILING, NOT_VICTIM, SeqCst, SeqCst);
         let has_grown = held - self.lowest_bytes.fetch_min(held, Relaxed) >= MEASUREMENT_STEP_BYTES as i64;
         if has_grown {
             self.lowest_bytes.store(held, Relaxed);
@@ -162,12 +162,12 @@ impl Account {
 
     /// Chooses the running statement as the one to abort in order to free memory, and interrupts it.
     pub(super) fn choose_as_victim(&self) {
-        self.victim_state.store(VICTIM, SeqCst);
+        self.victim_state.store(CHOSEN_AS_VICTIM, SeqCst);
         self.owner.interrupt();
     }
 
     pub(super) fn is_victim(&self) -> bool {
-        self.victim_state.load(SeqCst) == VICTIM
+        self.victim_state.load(SeqCst) == CHOSEN_AS_VICTIM
     }
 
     /// Whether the statement was chosen to be aborted to free memory, and its recorded usage still includes the memory
@@ -177,7 +177,7 @@ impl Account {
     }
 
     pub(super) fn mark_failing(&self) {
-        self.victim_state.store(FAILING, SeqCst);
+        self.victim_state.store(VICTIM_FAILING, SeqCst);
         self.owner.clear_interrupt();
     }
 

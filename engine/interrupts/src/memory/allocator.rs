@@ -16,7 +16,7 @@ pub(super) struct AllocationCounters {
 
 impl AllocationCounters {
     /// Counters that stay at zero.
-    pub(super) const NONE: AllocationCounters =
+    pub(super) const ALWAYS_ZERO: AllocationCounters =
         AllocationCounters { allocated: &raw const ZERO_COUNTER, freed: &raw const ZERO_COUNTER };
 
     /// Returns the calling thread's counters. They stay at zero in a program that uses another allocator.
@@ -90,8 +90,8 @@ mod tests {
         assert!(counters.net_bytes() - net < others.len() as i64 / 2);
         assert_eq!(
             (
-                AllocationCounters::NONE.allocated_plus_freed_bytes(),
-                AllocationCounters::NONE.is_none(),
+                AllocationCounters::ALWAYS_ZERO.allocated_plus_freed_bytes(),
+                AllocationCounters::ALWAYS_ZERO.is_none(),
                 counters.is_none()
             ),
             (0, true, false)

@@ -66,10 +66,10 @@ enum CandidateState {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Decision {
+enum MemoryDecision {
     Wait,
     /// Abort the candidate statement at this index.
-    Fail(usize),
+    AbortStatement(usize),
 }
 
 /// Sets the memory limit of this process. 0 means no limit.
@@ -131,13 +131,13 @@ pub(super) fn wait_for_memory(account: &Arc<Account>, wanted_bytes: usize) -> Op
             && caches::request_evictions(account, demand - room, evictions);
         entries[own].eviction_waits += u32::from(awaits_eviction);
         match if demand <= room || awaits_eviction {
-            Decision::Wait
+            MemoryDecision::Wait
         } else {
             decide(&contenders, own, demand - room)
         } {
-            Decision::Wait => {}
-            Decision::Fail(place) if place == own => break,
-            Decision::Fail(place) => {
+            MemoryDecision::Wait => {}
+            MemoryDecision::AbortStatement(place) if place == own => break,
+            MemoryDecision::AbortStatement(place) => {
                 entries[place].chosen_as_victim_at = Some(Instant::now());
                 entries[place].account.upgrade().inspect(|largest| largest.choose_as_victim());
             }
@@ -166,7 +166,7 @@ pub(super) fn limit_bytes() -> usize {
 pub(super) fn remove(account: &Account) {
     let mut entries = LARGE_STATEMENTS.lock();
     entries.retain(|entry| !std::ptr::eq(entry.account.as_ptr(), account));
-    account.is_registered.store(false, Ordering::Relaxed);
+    account.needs_cleanup_after_statement.store(false, Ordering::Relaxed);
     account.clear_victim_state();
     ENTRY_REMOVED.notify_all();
 }
@@ -191,20 +191,20 @@ fn mapping_shortfall_bytes(entries: &[LargeStatement], own: usize, wanted_bytes:
 
 /// Decides whether to wait for memory or which statement to abort, when the process is `lacking_bytes` short of what
 /// the statement at index `own` of `contenders` needs.
-fn decide(contenders: &[VictimCandidate], own: usize, lacking_bytes: usize) -> Decision {
+fn decide(contenders: &[VictimCandidate], own: usize, lacking_bytes: usize) -> MemoryDecision {
     let others = || contenders.iter().enumerate().filter(|(place, _)| *place != own).map(|(_, other)| other);
     // A request that would not fit even with all other statements aborted must not abort any of them.
     let freeable: usize =
         others().filter(|other| other.state != CandidateState::Stuck).map(|other| other.bytes).sum();
     if freeable < lacking_bytes && contenders[own].bytes >= lacking_bytes {
-        return Decision::Fail(own);
+        return MemoryDecision::AbortStatement(own);
     }
     if others().any(|other| other.state == CandidateState::Failing) {
-        return Decision::Wait;
+        return MemoryDecision::Wait;
     }
     let running = (0..contenders.len()).filter(|place| contenders[*place].state == CandidateState::Running);
     let largest = running.chain([own]).max_by_key(|place| contenders[*place].bytes);
-    Decision::Fail(largest.unwrap_or(own))
+    MemoryDecision::AbortStatement(largest.unwrap_or(own))
 }
 
 impl LargeStatement {
@@ -224,7 +224,7 @@ impl LargeStatement {
 /// Returns the index of the account's entry in the list of large statements, adding an entry if there is none.
 fn find_or_add_entry(entries: &mut Vec<LargeStatement>, account: &Arc<Account>) -> usize {
     entries.retain(|entry| entry.account.strong_count() > 0);
-    account.is_registered.store(true, Ordering::Relaxed);
+    account.needs_cleanup_after_statement.store(true, Ordering::Relaxed);
     entries.iter().position(|entry| entry.account.as_ptr() == Arc::as_ptr(account)).unwrap_or_else(|| {
         entries.push(LargeStatement {
             account: Arc::downgrade(account),
@@ -254,12 +254,12 @@ fn resident_bytes() -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::CandidateState::{Failing, Running, Stuck};
-    use super::Decision::{Fail, Wait};
+    use super::MemoryDecision::{AbortStatement, Wait};
     use super::*;
 
     /// Asserts which decision is made when the first of the statements requests memory.
     #[track_caller]
-    fn assert_decision(contenders: &[(usize, CandidateState)], lacking_bytes: usize, expect: Decision) {
+    fn assert_decision(contenders: &[(usize, CandidateState)], lacking_bytes: usize, expect: MemoryDecision) {
         let contenders =
             Vec::from_iter(contenders.iter().map(|&(bytes, state)| VictimCandidate { bytes, state }));
         assert_eq!(decide(&contenders, 0, lacking_bytes), expect);
@@ -267,23 +267,23 @@ mod tests {
 
     #[test]
     fn the_largest_statement_fails() {
-        assert_decision(&[(10, Running)], 1, Fail(0));
-        assert_decision(&[(10, Running), (200, Running), (50, Running)], 1, Fail(1));
-        assert_decision(&[(200, Running), (10, Running)], 1, Fail(0));
-        assert_decision(&[(10, Running), (10, Running)], 1, Fail(0));
-        assert_decision(&[(10, Running), (200, Running)], 500, Fail(1));
+        assert_decision(&[(10, Running)], 1, AbortStatement(0));
+        assert_decision(&[(10, Running), (200, Running), (50, Running)], 1, AbortStatement(1));
+        assert_decision(&[(200, Running), (10, Running)], 1, AbortStatement(0));
+        assert_decision(&[(10, Running), (10, Running)], 1, AbortStatement(0));
+        assert_decision(&[(10, Running), (200, Running)], 500, AbortStatement(1));
     }
 
     #[test]
     fn only_one_statement_fails_at_a_time() {
         assert_decision(&[(10, Running), (200, Failing), (50, Running)], 1, Wait);
         assert_decision(&[(300, Running), (200, Failing)], 100, Wait);
-        assert_decision(&[(10, Running), (200, Stuck), (50, Running)], 1, Fail(2));
-        assert_decision(&[(10, Running), (200, Stuck)], 1, Fail(0));
+        assert_decision(&[(10, Running), (200, Stuck), (50, Running)], 1, AbortStatement(2));
+        assert_decision(&[(10, Running), (200, Stuck)], 1, AbortStatement(0));
     }
 
     #[test]
     fn an_unsatisfiable_request_aborts_no_other_statement() {
-        assert_decision(&[(100, Running), (20, Failing)], 90, Fail(0));
+        assert_decision(&[(100, Running), (20, Failing)], 90, AbortStatement(0));
     }
 }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const GROWTH_REPORT_STEP_BYTES: i64 = 32 << 10;
 /// The caches of all sessions together may always use at least the memory limit divided by this number, however little
 /// memory is free.
-const MIN_SHARE_DIVISOR: usize = 32;
+const MIN_CACHE_SHARE_DIVISOR: usize = 32;
 /// How long a statement waits for an idle session to evict its caches. That session may be blocked writing to a client
 /// that does not read.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,7 +25,7 @@ const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The accounts of the sessions that have reported growth of their caches.
 static ACCOUNTS_WITH_CACHES: Mutex<Vec<Weak<Account>>> = Mutex::new(Vec::new());
 /// The total growth of the sessions' caches that has been reported since their total size was last checked.
-static GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
+static UNCHECKED_GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// The number of completed evictions.
 static EVICTION_COUNT: AtomicUsize = AtomicUsize::new(0);
@@ -92,8 +92,8 @@ pub(super) fn report_growth(account: &Arc<Account>, held_bytes: i64) {
         if !account.caches.is_registered.swap(true, Relaxed) {
             ACCOUNTS_WITH_CACHES.lock().push(Arc::downgrade(account));
         }
-        if GROWTH_BYTES.fetch_add(growth_bytes, Relaxed) + growth_bytes >= MEASUREMENT_STEP_BYTES {
-            GROWTH_BYTES.store(0, Relaxed);
+        if UNCHECKED_GROWTH_BYTES.fetch_add(growth_bytes, Relaxed) + growth_bytes >= MEASUREMENT_STEP_BYTES {
+            UNCHECKED_GROWTH_BYTES.store(0, Relaxed);
             check_total_cache_size(limit);
         }
     });
@@ -126,7 +126,7 @@ pub(super) fn request_evictions(own: &Arc<Account>, lacking_bytes: usize, evicti
     // Requesting at least an eighth of the total keeps the number of rounds low for a statement that keeps growing.
     let (wanted_bytes, mut coming_bytes) = (lacking_bytes.saturating_mul(2).max(cached_bytes / 8), 0);
     for (bytes, account) in candidates {
-        if request_eviction(account) && can_answer(account) {
+        if request_cache_eviction(account) && can_answer(account) {
             coming_bytes += bytes;
         }
         if coming_bytes >= wanted_bytes {
@@ -140,7 +140,7 @@ fn check_total_cache_size(limit: usize) {
     let accounts = registered_accounts();
     let candidates = eviction_candidates(&accounts);
     let cached_bytes: usize = candidates.iter().map(|(bytes, _)| bytes).sum();
-    if cached_bytes <= limit / MIN_SHARE_DIVISOR {
+    if cached_bytes <= limit / MIN_CACHE_SHARE_DIVISOR {
         return;
     }
     let Some(resident) = budget::purge_and_measure_resident(limit.saturating_sub(cached_bytes)) else {
@@ -151,7 +151,7 @@ fn check_total_cache_size(limit: usize) {
         if excess == 0 {
             break;
         }
-        request_eviction(account);
+        request_cache_eviction(account);
         excess = excess.saturating_sub(bytes);
     }
 }
@@ -159,7 +159,7 @@ fn check_total_cache_size(limit: usize) {
 /// Returns how many bytes of the sessions' caches to evict. The target is three quarters of the allowed size, so that
 /// the next check does not evict again.
 fn excess_bytes(cached_bytes: usize, resident_bytes: usize, limit: usize) -> usize {
-    let allowed = limit.saturating_sub(resident_bytes).max(limit / MIN_SHARE_DIVISOR);
+    let allowed = limit.saturating_sub(resident_bytes).max(limit / MIN_CACHE_SHARE_DIVISOR);
     if cached_bytes <= allowed { 0 } else { cached_bytes - allowed / 4 * 3 }
 }
 
@@ -187,7 +187,7 @@ fn eviction_candidates(accounts: &[Arc<Account>]) -> Vec<(usize, &Arc<Account>)>
 
 /// Asks a session to evict its caches. Returns false if it cannot be woken, as is the case for the server's internal
 /// sessions.
-fn request_eviction(account: &Account) -> bool {
+fn request_cache_eviction(account: &Account) -> bool {
     *account.caches.eviction_deadline.lock() = Some(Instant::now() + EVICTION_TIMEOUT);
     account.caches.is_eviction_requested.store(true, SeqCst);
     let is_woken = account.owner().wake();
@@ -221,7 +221,7 @@ mod tests {
         let (plans, _cursor) = (block(), block());
         assert_eq!(cached_mb(), [4]);
         account.evict_if_requested(|| panic!("it was not asked"));
-        request_eviction(account);
+        request_cache_eviction(account);
         account.evict_if_requested(|| drop(plans));
         assert!(cached_mb().is_empty());
         let _plans = block();

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 pub(super) const MAX_ARGUMENT_COPIES: usize = 8;
 /// How long a memory reservation is reused for further function calls in the same statement before the process's memory
 /// is measured again.
-const RENEW_AFTER: Duration = Duration::from_millis(100);
+const RESERVATION_RENEW_AFTER: Duration = Duration::from_millis(100);
 /// A memory reservation that is not renewed expires after this time, provided that its thread has blocked in the
 /// meantime. The function call that needed the memory has then finished. Its statement may be waiting for another
 /// statement that needs the memory.
@@ -33,7 +33,7 @@ static RESERVATIONS: Mutex<Vec<Reservation>> = Mutex::new(Vec::new());
 
 thread_local! {
     /// Whether this thread may currently be using a memory reservation, which is then marked as in use.
-    static IS_USING: Cell<bool> = const { Cell::new(false) };
+    static MAY_HAVE_RESERVATION_IN_USE: Cell<bool> = const { Cell::new(false) };
 }
 
 struct Reservation {
@@ -103,7 +103,7 @@ pub fn mark_reservation_idle() {
             .filter(|own| own.thread == thread)
             .for_each(|own| own.is_in_use = false);
     }
-    if IS_USING.replace(false) {
+    if MAY_HAVE_RESERVATION_IN_USE.replace(false) {
         mark_idle();
     }
 }
@@ -111,11 +111,11 @@ pub fn mark_reservation_idle() {
 fn try_reserve(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instant) -> ReservationResult {
     let (mut all, thread) = (RESERVATIONS.lock(), thread::current().id());
     let mut peak_bytes = bytes;
-    IS_USING.set(true);
+    MAY_HAVE_RESERVATION_IN_USE.set(true);
     if let Some(own) =
         all.iter_mut().find(|own| own.thread == thread && own.is_granted && own.belongs_to(account))
     {
-        if own.bytes >= bytes && now - own.granted_or_queued_at < RENEW_AFTER {
+        if own.bytes >= bytes && now - own.granted_or_queued_at < RESERVATION_RENEW_AFTER {
             own.is_in_use = true;
             return ReservationResult::Granted;
         }
@@ -137,7 +137,7 @@ fn try_reserve(account: &Arc<Account>, bytes: usize, ceiling: usize, now: Instan
         });
         all.len() - 1
     });
-    account.is_registered.store(true, Ordering::Relaxed);
+    account.needs_cleanup_after_statement.store(true, Ordering::Relaxed);
     let Some(room) = ceiling.checked_sub(bytes) else { return ReservationResult::Refused };
     // A request that fits may overtake waiting requests, unless they have waited for a long time.
     let overdue = all[..place]
@@ -188,7 +188,10 @@ mod tests {
             asking.join().unwrap()
         };
         assert_eq!(try_reserve(&holder, 6 * GB, 10 * GB, began), ReservationResult::Granted);
-        assert_eq!(try_reserve(&holder, GB, 10 * GB, began + RENEW_AFTER), ReservationResult::Granted);
+        assert_eq!(
+            try_reserve(&holder, GB, 10 * GB, began + RESERVATION_RENEW_AFTER),
+            ReservationResult::Granted
+        );
         assert_eq!(
             rival([2 * RESERVATION_LIFETIME, 2 * MAX_WAIT]),
             [ReservationResult::Wait, ReservationResult::Refused]

@@ -12,9 +12,9 @@ const MAX_TABLE_BYTES: usize = 4 << 20;
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// A table of recently interned values.
-pub struct Interner<T: ?Sized>(Mutex<Option<Table<T>>>);
+pub struct Interner<T: ?Sized>(Mutex<Option<InternTable<T>>>);
 
-struct Table<T: ?Sized> {
+struct InternTable<T: ?Sized> {
     values: HashSet<Arc<T>>,
     bytes: usize,
 }
@@ -37,7 +37,7 @@ impl<T: ?Sized + Eq + Hash> Interner<T> {
                 return known.clone();
             }
             table.take_if(|table| table.bytes + bytes > MAX_TABLE_BYTES);
-            let table = table.get_or_insert_with(|| Table { values: HashSet::new(), bytes: 0 });
+            let table = table.get_or_insert_with(|| InternTable { values: HashSet::new(), bytes: 0 });
             table.values.insert(value.clone());
             table.bytes += bytes;
             value.clone()

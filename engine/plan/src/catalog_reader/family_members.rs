@@ -31,10 +31,10 @@ impl CatalogReader<'_> {
         let code = self.class_support_symbols(member)?;
         match Vec::from_iter(code.iter().map(|symbol| &**symbol))[..] {
             ["brin_minmax_opcinfo" | "brin_minmax_multi_opcinfo"] => {
-                return self.is_in_default_order(member, member.amopstrategy);
+                return self.agrees_with_default_btree(member, member.amopstrategy);
             }
             ["brin_bloom_opcinfo"] if member.amopstrategy == 1 => {
-                return self.is_in_default_order(member, EQUAL_STRATEGY.into());
+                return self.agrees_with_default_btree(member, EQUAL_STRATEGY.into());
             }
             _ if self.is_builtin_or_extension_member(member)? => return Ok(true),
             _ => {}
@@ -112,7 +112,7 @@ impl CatalogReader<'_> {
 
     /// Whether the function behind an operator family member also implements the strategy `strategy` in the default
     /// B-tree family of the member's type. This matters because BRIN summarizes every type in that family's order.
-    fn is_in_default_order(&self, member: &PgAmop, strategy: i16) -> PgResult<bool> {
+    fn agrees_with_default_btree(&self, member: &PgAmop, strategy: i16) -> PgResult<bool> {
         for other in self.members_with_strategy(self.default_btree_family(member.amoplefttype)?, strategy)? {
             if self.operator_symbol(&other)? == self.operator_symbol(member)?
                 && self.index_can_evaluate(&other)?

@@ -69,7 +69,7 @@ impl CatalogReader<'_> {
             referenced_is_partitioned: referenced.kind == 'p',
             referenced_columns: row.confkey.clone().unwrap_or_default(),
             referenced_definition: referenced.clone(),
-            definition: table.clone(),
+            referencing_relation: table.clone(),
             index,
             on_delete: foreign_action_from_code(row.confdeltype),
             on_update: foreign_action_from_code(row.confupdtype),

@@ -56,7 +56,7 @@ impl CatalogReader<'_> {
         let mut texts = texts.iter();
         let mut columns = Vec::with_capacity(row.partattrs.len());
         for (at, attno) in row.partattrs.iter().enumerate() {
-            let (expr, text): (Expr, Arc<str>) = match *attno {
+            let (expr, display_name): (Expr, Arc<str>) = match *attno {
                 0 => {
                     let text = texts.next().ok_or_else(|| PgError::internal("too few partexprs"))?;
                     let raw = redoubt_sql::parse_expression(text)?;
@@ -83,7 +83,7 @@ impl CatalogReader<'_> {
             columns.push(PartitionColumn {
                 user_order: function.map(|function| UserOrder { function, type_oid, collation }),
                 attno: *attno,
-                text,
+                display_name,
                 type_oid,
                 typmod: expr.ty().typmod,
                 collation,

@@ -3,8 +3,8 @@
 use super::CatalogReader;
 use crate::metadata::TableWriteInfo;
 use redoubt_analyze::{
-    VirtualColumns, analyze_check, analyze_generated, ends_in_mutable_cast, expr_references,
-    find_field_type_change,
+    VirtualColumns, analyze_check, analyze_generated, expr_references, find_field_type_change,
+    is_mutable_only_by_final_cast,
 };
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult};
@@ -20,7 +20,7 @@ impl CatalogReader<'_> {
             desc: relation.desc.clone(),
             indexes: Vec::new(),
             checks: Vec::new(),
-            retyped_field: None,
+            changed_field_types: None,
             partition_constraint: self.partition_conditions(relation)?,
             generated_columns: Vec::new(),
             mutable_generated_columns: Vec::new(),
@@ -41,8 +41,8 @@ impl CatalogReader<'_> {
             let text = check.conbin.as_deref().unwrap_or_default();
             let raw = redoubt_sql::parse_expression(text)?;
             rules.checks.push((check.conname.clone(), analyze_check(&raw, &shape, self.analyze_context())?));
-            if rules.retyped_field.is_none() && self.env.rejects_leniency(Leniency::RetypedRowInCheck) {
-                rules.retyped_field = find_field_type_change(&raw, &shape, self.analyze_context())?;
+            if rules.changed_field_types.is_none() && self.env.rejects_leniency(Leniency::RetypedRowInCheck) {
+                rules.changed_field_types = find_field_type_change(&raw, &shape, self.analyze_context())?;
             }
         }
         let virtuals = VirtualColumns::load(relation, self.analyze_context())?;
@@ -57,7 +57,7 @@ impl CatalogReader<'_> {
             })?;
             let raw = redoubt_sql::parse_expression(&default.expression)?;
             let expr = analyze_generated(&raw, attribute, &shape, self.analyze_context())?;
-            if !attribute.is_virtual() && ends_in_mutable_cast(&expr) {
+            if !attribute.is_virtual() && is_mutable_only_by_final_cast(&expr) {
                 rules.mutable_generated_columns.push((attno, expr_references(&expr).columns));
             }
             rules.generated_columns.push((attno, expr));

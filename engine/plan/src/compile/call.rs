@@ -58,7 +58,7 @@ impl Compiler<'_, '_> {
                 false => self.emit_arg(arg, args.plus(at))?,
             }
         }
-        let (function, site): (ScalarFn, _) = (sql_json::fallback_needed, self.add_call_site(call));
+        let (function, site): (ScalarFn, _) = (sql_json::applicable_fallback, self.add_call_site(call));
         let is_empty =
             self.emit_step(None, |out| Step::Call { function, args, count, strict: false, out, site })?;
         let has_failed = self.emit_step(None, |out| Step::Not { arg: is_empty, out })?;
@@ -84,7 +84,7 @@ impl Compiler<'_, '_> {
         Ok(proc.and_then(|proc| catalog.internal_function(proc.symbol())))
     }
 
-    pub(super) fn required_implementation(&mut self, call: &Call) -> PgResult<ScalarFn> {
+    pub(super) fn implementation_or_error(&mut self, call: &Call) -> PgResult<ScalarFn> {
         self.find_implementation(call)?.ok_or_else(|| PgError::unsupported(unsupported_description(call)))
     }
 
@@ -107,21 +107,21 @@ impl Compiler<'_, '_> {
         negated: bool,
         target: Option<Slot>,
     ) -> PgResult<Slot> {
-        let function = self.required_implementation(equality)?;
+        let function = self.implementation_or_error(equality)?;
         let (args, _) = self.emit_args(&equality.args)?;
         let site = self.add_call_site(equality);
         self.emit_step(target, |out| Step::Distinct { function, args, negated, out, site })
     }
 
     pub(super) fn emit_null_if(&mut self, equality: &Call, target: Option<Slot>) -> PgResult<Slot> {
-        let function = self.required_implementation(equality)?;
+        let function = self.implementation_or_error(equality)?;
         let (args, _) = self.emit_args(&equality.args)?;
         let site = self.add_call_site(equality);
         self.emit_step(target, |out| Step::NullIf { function, args, out, site })
     }
 
     pub(super) fn emit_array_op(&mut self, call: &Call, any: bool, target: Option<Slot>) -> PgResult<Slot> {
-        let function = self.required_implementation(call)?;
+        let function = self.implementation_or_error(call)?;
         let args = self.builder.new_slots(2);
         self.emit_arg(&call.args[0], args)?;
         let array = self.emit_expr(&call.args[1], None)?;

@@ -1,7 +1,7 @@
 //! Compiles row expressions and subscripts.
 
 use super::Compiler;
-use crate::program::{AssignmentTarget, Container, MakeRow, PartialAssignOp, Step, SubscriptOp};
+use crate::program::{AssignmentTarget, MakeRow, PartialAssignOp, Step, SubscriptContainer, SubscriptOp};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
@@ -55,12 +55,12 @@ impl Compiler<'_, '_> {
         let (out, mut ends) = (self.builder.new_slot(), Vec::with_capacity(calls.len()));
         for (call, equality) in calls.iter().zip(equalities) {
             let ((args, count), condition) = (self.emit_args(&call.args)?, self.builder.new_slot());
-            let (function, site) = (self.required_implementation(equality)?, self.add_call_site(equality));
+            let (function, site) = (self.implementation_or_error(equality)?, self.add_call_site(equality));
             self.steps.push(Step::Call { function, args, count, strict: true, out: condition, site });
             let differs = self.emit_jump(Step::JumpUnless { condition, to: 0 });
             let next = self.emit_jump(Step::Jump(0));
             self.patch_jumps(&[differs]);
-            let (function, site) = (self.required_implementation(call)?, self.add_call_site(call));
+            let (function, site) = (self.implementation_or_error(call)?, self.add_call_site(call));
             self.steps.push(Step::Call { function, args, count, strict: true, out, site });
             ends.push(self.emit_jump(Step::Jump(0)));
             self.patch_jumps(&[next]);
@@ -133,9 +133,11 @@ impl Compiler<'_, '_> {
             AssignedPart::Subscript { indexes, slice } => {
                 let info = self.builder.ctx.env.type_info(type_oid)?;
                 let container = match info {
-                    _ if type_oid == types::JSONB => Container::Jsonb,
-                    Some(info) if info.is_array() => Container::Array(info.elem),
-                    _ => self.text_subscript(type_oid)?.map_or(Container::FixedLength, Container::Extension),
+                    _ if type_oid == types::JSONB => SubscriptContainer::Jsonb,
+                    Some(info) if info.is_array() => SubscriptContainer::Array(info.elem),
+                    _ => self
+                        .text_subscript(type_oid)?
+                        .map_or(SubscriptContainer::FixedLength, SubscriptContainer::Extension),
                 };
                 AssignmentTarget::Subscript {
                     indexes: self.emit_subscript_indexes(indexes)?,

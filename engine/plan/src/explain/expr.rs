@@ -12,7 +12,7 @@ use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
 use redoubt_analyze::query::{AttributeKind, CallForm, ColumnType, Expr, Var};
 use redoubt_analyze::visit;
-use redoubt_analyze::{DeparseContext, TableShape, deparse_expr, parent_conversion_input};
+use redoubt_analyze::{DeparseContext, TableShape, child_row_of_parent_cast, deparse_expr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Oid, TupleDesc, interrupts, memory, quote_identifier, types};
 use redoubt_version::Behavior;
@@ -186,7 +186,7 @@ impl Printer<'_> {
                 }
                 other => other.clone().relabel_if_needed(node.ty()),
             }),
-            _ => parent_conversion_input(node).map(|row| Expr::Relabel {
+            _ => child_row_of_parent_cast(node).map(|row| Expr::Relabel {
                 arg: Box::new(row.clone()),
                 ty: node.ty(),
                 explicit: true,
@@ -204,7 +204,7 @@ impl Printer<'_> {
     fn print_assigned_value(&self, row: &Expr, field: i16) -> Option<String> {
         let id = referenced_subplan(self.plan, row)
             .filter(|id| self.plan.subplans[id.index()].assigned_column_count > 0)?;
-        let param = self.layout.labels[id.index()].params.start + usize::try_from(field - 1).ok()?;
+        let param = self.layout.subplan_labels[id.index()].params.start + usize::try_from(field - 1).ok()?;
         Some(
             Behavior::RevisedExplain
                 .choose(format!("({}).col{field}", self.subplan_name(id)), format!("${param}")),
@@ -342,7 +342,7 @@ impl Printer<'_> {
                 return Ok(format!("({}.*)::{item_type}", quote_identifier(alias)));
             }
             0 => return Ok(format!("{}.*", quote_identifier(alias))),
-            _ if var.kind() == AttributeKind::Presence => return Ok("true".to_owned()),
+            _ if var.kind() == AttributeKind::RowPresence => return Ok("true".to_owned()),
             -1 => "ctid".to_owned(),
             -2 => "xmin".to_owned(),
             -3 => "cmin".to_owned(),
@@ -391,7 +391,7 @@ impl Printer<'_> {
 
     /// Returns the suffix ` (returns $0)` for the name of a subplan whose results are shown as numbered parameters.
     pub(super) fn returned_params_suffix(&self, id: SubPlanId) -> String {
-        let label = &self.layout.labels[id.index()];
+        let label = &self.layout.subplan_labels[id.index()];
         if Behavior::RevisedExplain.is_on()
             || !label.is_init_plan && self.plan.subplans[id.index()].assigned_column_count == 0
         {
@@ -402,7 +402,7 @@ impl Printer<'_> {
     }
 
     fn subplan_name(&self, id: SubPlanId) -> String {
-        let label = &self.layout.labels[id.index()];
+        let label = &self.layout.subplan_labels[id.index()];
         let kind = match self.plan.subplans[id.index()].kind {
             _ if label.is_init_plan => "InitPlan",
             SubPlanKind::HashedAny { .. } => "hashed SubPlan",
@@ -414,7 +414,7 @@ impl Printer<'_> {
     /// Prints a reference to a subplan.
     fn print_subplan(&self, id: SubPlanId, prefix: ColumnPrefix) -> PgResult<String> {
         let subplan = &self.plan.subplans[id.index()];
-        let (name, label) = (self.subplan_name(id), &self.layout.labels[id.index()]);
+        let (name, label) = (self.subplan_name(id), &self.layout.subplan_labels[id.index()]);
         let name =
             match (Behavior::RevisedExplain.is_on(), label.is_init_plan, subplan.assigned_column_count > 0) {
                 (_, true, true) => return Ok("NULL::record".to_owned()),
@@ -424,7 +424,7 @@ impl Printer<'_> {
                 (true, _, false) => format!("({name})"),
             };
         let quantifier = match subplan.kind {
-            SubPlanKind::Quantified { any: false, .. } => "ALL ",
+            SubPlanKind::Quantified { is_any: false, .. } => "ALL ",
             SubPlanKind::Quantified { .. } | SubPlanKind::HashedAny { .. } => "ANY ",
             SubPlanKind::RowCompare { .. } => "",
             _ if label.is_init_plan => return Ok(name + ".col1"),

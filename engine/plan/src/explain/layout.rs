@@ -27,7 +27,7 @@ pub(super) struct Layout<'a> {
     pruned_nodes: &'a [bool],
     pub lines: Vec<Line>,
     /// The label of each subplan.
-    pub labels: Vec<SubPlanLabel>,
+    pub subplan_labels: Vec<SubPlanLabel>,
     /// The layout index of the top EXPLAIN line of each subplan and WITH query, in the order of their numbers.
     subplan_roots: Vec<usize>,
     /// The source of each range-table entry's columns, keyed by the entry and then by the index of the EXPLAIN line
@@ -58,7 +58,7 @@ pub(super) struct Line {
     starts_query_level: bool,
     /// The subplans and WITH queries that EXPLAIN shows under this node, each with the index of its top line in the
     /// layout.
-    pub attachments: Vec<(Attachment, usize)>,
+    pub attachments: Vec<(AttachedPlan, usize)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,7 +72,7 @@ pub(super) enum LineRole {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Attachment {
+pub(super) enum AttachedPlan {
     Cte(usize),
     InitPlan(SubPlanId),
     SubPlan(SubPlanId),
@@ -109,7 +109,7 @@ impl<'a> Layout<'a> {
             plan,
             pruned_nodes,
             lines: Vec::new(),
-            labels: vec![SubPlanLabel::default(); plan.subplans.len()],
+            subplan_labels: vec![SubPlanLabel::default(); plan.subplans.len()],
             subplan_roots: Vec::new(),
             column_sources: HashMap::new(),
             computed_columns_by_slot,
@@ -206,6 +206,6 @@ pub(super) fn referenced_subplan(plan: &Plan, expr: &Expr) -> Option<SubPlanId> 
 /// Finds the subplan of a subquery by its `EvaluationId`, for a subquery that compilation did not replace by a subplan
 /// reference. Returns `None` if copies of the subquery have different plans.
 fn unique_subplan(plan: &Plan, identity: EvaluationId) -> Option<SubPlanId> {
-    let mut plans = (0..).zip(&plan.subplans).filter(|(_, plan)| plan.identity == identity);
+    let mut plans = (0..).zip(&plan.subplans).filter(|(_, plan)| plan.evaluation_id == identity);
     plans.next().filter(|_| plans.next().is_none()).map(|(at, _)| SubPlanId(at))
 }

@@ -63,10 +63,10 @@ fn alias_new_row_entries(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
     for node in &plan.nodes {
         let NodeKind::ModifyTable(modify) = &node.kind else { continue };
         for &row in &rows {
-            if plan.ranges[row].alias == plan.ranges[modify.range].alias
+            if plan.ranges[row].alias == plan.ranges[modify.rt_index].alias
                 && plan.column_slots.get(&(row, 1)) == Some(&modify.new_row.column_slot(0))
             {
-                aliases[row] = aliases[modify.range].clone();
+                aliases[row] = aliases[modify.rt_index].clone();
             }
         }
     }
@@ -89,9 +89,9 @@ fn is_empty_from_clause(kind: &NodeKind) -> bool {
 /// The range-table entry that a node reads or changes.
 pub(crate) fn node_range(kind: &NodeKind) -> Option<usize> {
     match kind {
-        NodeKind::ModifyTable(node) => Some(node.range),
-        NodeKind::Append { range, .. } => *range,
-        NodeKind::MergeAppend(node) => Some(node.range),
+        NodeKind::ModifyTable(node) => Some(node.rt_index),
+        NodeKind::Append { parent_rt_index, .. } => *parent_rt_index,
+        NodeKind::MergeAppend(node) => Some(node.parent_rt_index),
         _ => kind.scanned_range(),
     }
 }

@@ -7,7 +7,7 @@ mod window;
 
 use super::disabled::{displayed_estimate, is_disabled};
 use super::expr::{ColumnPrefix, Printer};
-use super::layout::{Attachment, Layout, LineRole, is_append};
+use super::layout::{AttachedPlan, Layout, LineRole, is_append};
 use super::names::{ObjectName, RelationNames, table_name};
 use super::{ExplainContext, ExplainOptions, Measurements, NodeStats};
 use crate::aggregate::AggStrategy;
@@ -66,7 +66,7 @@ pub(super) enum Property {
 }
 
 /// The summary that is printed after the plan.
-pub(super) struct Summary<'a> {
+pub(super) struct ExplainSummary<'a> {
     pub planning_ms: Option<f64>,
     pub execution_ms: Option<f64>,
     pub is_analyzed: bool,
@@ -167,13 +167,13 @@ impl Explainer<'_> {
         let (mut views, mut subplans) = (Vec::new(), Vec::new());
         for &(attached, line_index) in &line.attachments {
             let (list, relationship) = match attached {
-                Attachment::SubPlan(_) => (&mut subplans, "SubPlan"),
-                Attachment::Cte(_) | Attachment::InitPlan(_) => (&mut views, "InitPlan"),
+                AttachedPlan::SubPlan(_) => (&mut subplans, "SubPlan"),
+                AttachedPlan::Cte(_) | AttachedPlan::InitPlan(_) => (&mut views, "InitPlan"),
             };
             let subplan_heading = match attached {
-                Attachment::Cte(cte) => self.plan.ctes[cte].as_ref().map(|cte| format!("CTE {}", cte.name)),
-                Attachment::InitPlan(id) | Attachment::SubPlan(id) => {
-                    let number = self.layout.labels[id.index()].number;
+                AttachedPlan::Cte(cte) => self.plan.ctes[cte].as_ref().map(|cte| format!("CTE {}", cte.name)),
+                AttachedPlan::InitPlan(id) | AttachedPlan::SubPlan(id) => {
+                    let number = self.layout.subplan_labels[id.index()].number;
                     Some(format!("{relationship} {number}{}", self.printer().returned_params_suffix(id)))
                 }
             };
@@ -222,13 +222,13 @@ impl Explainer<'_> {
             NodeKind::Result { .. } => plain("Result"),
             NodeKind::ProjectSet(_) => plain("ProjectSet"),
             NodeKind::SeqScan(scan) if scan.sample.is_some() => {
-                self.scan_title("Sample Scan", scan.scan.range)?
+                self.scan_title("Sample Scan", scan.scan.rt_index)?
             }
-            NodeKind::SeqScan(scan) => self.scan_title("Seq Scan", scan.scan.range)?,
+            NodeKind::SeqScan(scan) => self.scan_title("Seq Scan", scan.scan.rt_index)?,
             NodeKind::ForeignScan(scan) => self.foreign_title(scan)?,
             NodeKind::IndexScan(scan) => {
                 let name = if scan.index_only { "Index Only Scan" } else { "Index Scan" };
-                let (_, on, mut words) = self.scan_title("", scan.scan.range)?;
+                let (_, on, mut words) = self.scan_title("", scan.scan.rt_index)?;
                 let backward = if scan.backward { " Backward" } else { "" };
                 let index = quote_identifier(&scan.index.name);
                 words.insert(0, ("Index Name", Property::Text(scan.index.name.to_string())));
@@ -236,7 +236,7 @@ impl Explainer<'_> {
                 words.insert(0, ("Scan Direction", Property::Text(direction.to_owned())));
                 (name, format!("{name}{backward} using {index}{on}"), words)
             }
-            NodeKind::BitmapHeapScan(scan) => self.scan_title("Bitmap Heap Scan", scan.scan.range)?,
+            NodeKind::BitmapHeapScan(scan) => self.scan_title("Bitmap Heap Scan", scan.scan.rt_index)?,
             NodeKind::BitmapIndexScan(scan) => {
                 let index = quote_identifier(&scan.index.name);
                 let words = vec![("Index Name", Property::Text(scan.index.name.to_string()))];
@@ -245,16 +245,16 @@ impl Explainer<'_> {
             NodeKind::BitmapAnd(_) => plain("BitmapAnd"),
             NodeKind::BitmapOr(_) => plain("BitmapOr"),
             NodeKind::TidScan(scan) if scan.tids[0].1.is_range_bound() => {
-                self.scan_title("Tid Range Scan", scan.scan.range)?
+                self.scan_title("Tid Range Scan", scan.scan.rt_index)?
             }
-            NodeKind::TidScan(scan) => self.scan_title("Tid Scan", scan.scan.range)?,
+            NodeKind::TidScan(scan) => self.scan_title("Tid Scan", scan.scan.rt_index)?,
             NodeKind::SubqueryScan { range, .. } => self.scan_title("Subquery Scan", *range)?,
             NodeKind::FunctionScan(scan) if scan.functions[0].expr.is_table_func() => {
-                self.scan_title("Table Function Scan", scan.range)?
+                self.scan_title("Table Function Scan", scan.rt_index)?
             }
-            NodeKind::FunctionScan(scan) => self.scan_title("Function Scan", scan.range)?,
+            NodeKind::FunctionScan(scan) => self.scan_title("Function Scan", scan.rt_index)?,
             NodeKind::TuplestoreScan(_) => plain("Named Tuplestore Scan"),
-            NodeKind::ValuesScan(scan) => self.scan_title("Values Scan", scan.range)?,
+            NodeKind::ValuesScan(scan) => self.scan_title("Values Scan", scan.rt_index)?,
             NodeKind::CteScan(scan) => self.scan_title("CTE Scan", scan.range)?,
             NodeKind::WorkTableScan(scan) => self.scan_title("WorkTable Scan", scan.range)?,
             NodeKind::NestedLoop(join) => join_title("Nested Loop", "Nested Loop", join.join_type),
@@ -299,7 +299,7 @@ impl Explainer<'_> {
             CommandType::Merge => "Merge",
             _ => "Insert",
         };
-        let (_, on, words) = self.scan_title("", modify.range)?;
+        let (_, on, words) = self.scan_title("", modify.rt_index)?;
         Ok((operation, on, words))
     }
 
@@ -353,7 +353,7 @@ impl Explainer<'_> {
 
     fn single_function_call(&self, range: usize) -> Option<&Expr> {
         self.plan.nodes.iter().find_map(|node| match &node.kind {
-            NodeKind::FunctionScan(scan) if scan.range == range && scan.functions.len() == 1 => {
+            NodeKind::FunctionScan(scan) if scan.rt_index == range && scan.functions.len() == 1 => {
                 Some(&scan.functions[0].expr)
             }
             _ => None,

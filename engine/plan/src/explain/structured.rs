@@ -1,6 +1,6 @@
 //! The structured EXPLAIN formats. One tree of values is written as JSON, XML or YAML.
 
-use super::properties::{ExplainNode, Property, Summary};
+use super::properties::{ExplainNode, ExplainSummary, Property};
 use std::fmt::Write;
 
 type Fields<'a> = Vec<(&'a str, Value<'a>)>;
@@ -19,7 +19,7 @@ fn number_field(name: &str, value: f64, digits: usize) -> (&str, Value<'_>) {
     (name, Value::Unquoted(format!("{value:.digits$}")))
 }
 
-fn query_value<'a>(root: &'a ExplainNode, summary: &'a Summary<'a>) -> Value<'a> {
+fn query_value<'a>(root: &'a ExplainNode, summary: &'a ExplainSummary<'a>) -> Value<'a> {
     let mut fields = Vec::from_iter(summary.query_text.map(|text| ("Query Text", Value::Text(text))));
     fields.push(("Plan", node_value(root)));
     if !summary.settings.is_empty() {
@@ -94,18 +94,18 @@ fn property_value(property: &Property) -> Value<'_> {
 }
 
 /// Returns a line break followed by the indentation for `depth`.
-fn newline(depth: usize) -> String {
+fn newline_and_indent(depth: usize) -> String {
     format!("\n{}", "  ".repeat(depth))
 }
 
-pub(super) fn format_json(root: &ExplainNode, summary: &Summary<'_>) -> String {
+pub(super) fn format_json(root: &ExplainNode, summary: &ExplainSummary<'_>) -> String {
     if summary.query_text.is_some() {
         return query_value(root, summary).to_json(0);
     }
     Value::ObjectList("Query", vec![query_value(root, summary)]).to_json(0)
 }
 
-pub(super) fn format_xml(root: &ExplainNode, summary: &Summary<'_>) -> String {
+pub(super) fn format_xml(root: &ExplainNode, summary: &ExplainSummary<'_>) -> String {
     let query = match query_value(root, summary) {
         Value::Object(fields) if summary.query_text.is_some() => {
             join_formatted(&fields, "", |(name, value)| value.to_xml(name, 1))
@@ -115,7 +115,7 @@ pub(super) fn format_xml(root: &ExplainNode, summary: &Summary<'_>) -> String {
     format!("<explain xmlns=\"http://www.postgresql.org/2009/explain\">{query}\n</explain>")
 }
 
-pub(super) fn format_yaml(root: &ExplainNode, summary: &Summary<'_>) -> String {
+pub(super) fn format_yaml(root: &ExplainNode, summary: &ExplainSummary<'_>) -> String {
     if summary.query_text.is_some() {
         return query_value(root, summary).to_yaml(0).trim_start().into();
     }
@@ -129,7 +129,7 @@ fn join_formatted<T>(items: &[T], between: &str, write: impl Fn(&T) -> String) -
 
 impl Value<'_> {
     fn to_json(&self, depth: usize) -> String {
-        let (inner, outer) = (newline(depth + 1), newline(depth));
+        let (inner, outer) = (newline_and_indent(depth + 1), newline_and_indent(depth));
         match self {
             Value::Text(text) => quote_json_string(text),
             Value::Unquoted(text) => text.clone(),
@@ -152,7 +152,7 @@ impl Value<'_> {
     }
 
     fn to_xml(&self, name: &str, depth: usize) -> String {
-        let (tag, start) = (name.replace([' ', '/'], "-"), newline(depth));
+        let (tag, start) = (name.replace([' ', '/'], "-"), newline_and_indent(depth));
         let content = match self {
             Value::Text(text) => {
                 text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('\r', "&#x0d;")
@@ -172,7 +172,7 @@ impl Value<'_> {
     }
 
     fn to_yaml(&self, depth: usize) -> String {
-        let start = newline(depth);
+        let start = newline_and_indent(depth);
         match self {
             Value::Text(_) | Value::Unquoted(_) => self.to_json(depth),
             Value::TextList(items) => {

@@ -1,9 +1,9 @@
 //! Writes EXPLAIN's output in the text format.
 
-use super::properties::{ExplainNode, Property, Summary};
+use super::properties::{ExplainNode, ExplainSummary, Property};
 use std::fmt::Write;
 
-pub(super) fn format_text(root: &ExplainNode, summary: &Summary<'_>) -> Vec<String> {
+pub(super) fn format_text(root: &ExplainNode, summary: &ExplainSummary<'_>) -> Vec<String> {
     let mut lines = Vec::from_iter(summary.query_text.map(|text| format!("Query Text: {text}")));
     write_node(root, 0, &mut lines);
     if !summary.settings.is_empty() {

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// How deeply the pairs of `Leading` may nest.
-const MAX_NESTING: usize = 200;
+const MAX_LEADING_NESTING: usize = 200;
 /// The maximum number of workers, the same as for `max_parallel_workers_per_gather`.
 const MAX_WORKERS: usize = 1024;
 
@@ -153,7 +153,7 @@ fn read_arguments(rest: &mut &str, depth: usize) -> Result<Vec<Argument>, ErrorD
         }
         arguments.push(match next {
             ')' => return Ok(arguments),
-            '(' if depth == MAX_NESTING => return Err("Parentheses are nested too deeply.".into()),
+            '(' if depth == MAX_LEADING_NESTING => return Err("Parentheses are nested too deeply.".into()),
             '(' => Argument::List(read_arguments(rest, depth + 1)?),
             '"' => Argument::Word(read_quoted(rest)?),
             _ => Argument::Word(read_bare_word(rest).into()),
@@ -289,8 +289,8 @@ fn parse_parallelism(workers: &str, strength: Option<&String>) -> Result<Paralle
     let number = workers.parse::<usize>().ok().filter(|number| *number <= MAX_WORKERS);
     let workers = number.ok_or_else(|| format!("The number of workers must be from 0 to {MAX_WORKERS}."))?;
     match strength.map(|word| word.to_ascii_lowercase()).as_deref() {
-        None | Some("soft") => Ok(Parallelism { workers, is_hard: false }),
-        Some("hard") => Ok(Parallelism { workers, is_hard: true }),
+        None | Some("soft") => Ok(Parallelism { workers, ignores_cost: false }),
+        Some("hard") => Ok(Parallelism { workers, ignores_cost: true }),
         Some(other) => Err(format!("\"{other}\" is neither soft nor hard.")),
     }
 }

@@ -126,7 +126,7 @@ impl IndexInfo {
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.
-    pub fn has_varying_cast(&self, env: &dyn Env) -> PgResult<bool> {
+    pub fn has_mutable_cast(&self, env: &dyn Env) -> PgResult<bool> {
         let mut exprs = self.columns.iter().flat_map(|column| &column.expr).chain(&self.predicate);
         exprs.try_fold(false, |found, expr| Ok(found || has_mutable_text_cast(expr, env)?))
     }

@@ -46,7 +46,7 @@ pub struct PlannerSettings {
     pub has_runtime_join_filters: bool,
     /// Whether semi and anti joins build their hash table from the smaller side.
     pub hashes_smaller_side: bool,
-    pub rewrites: Rewrites,
+    pub rewrites: RewriteSet,
     /// Whether a WITH query over tables is inlined at each of several references, unless it is declared MATERIALIZED.
     pub inlines_shared_ctes: bool,
     /// Whether each plan is checked for the columns, row marks and orders that its nodes need (`redoubt.verify_plans`).
@@ -94,16 +94,16 @@ pub enum Rewrite {
 
 /// The set of enabled rewrites.
 #[derive(Clone, Copy, Debug)]
-pub struct Rewrites(u32);
+pub struct RewriteSet(u32);
 
-impl Rewrites {
+impl RewriteSet {
     /// All rewrites, which is the default.
-    pub const ALL: Rewrites = Rewrites(u32::MAX);
+    pub const ALL: RewriteSet = RewriteSet(u32::MAX);
 
     /// Returns this set without one rewrite.
     #[must_use]
-    pub fn without(self, rewrite: Rewrite) -> Rewrites {
-        Rewrites(self.0 & !(1 << rewrite as u32))
+    pub fn without(self, rewrite: Rewrite) -> RewriteSet {
+        RewriteSet(self.0 & !(1 << rewrite as u32))
     }
 
     /// Whether a rewrite is enabled.
@@ -159,7 +159,7 @@ impl Default for PlannerSettings {
             decorrelates_aggregates: false,
             has_runtime_join_filters: false,
             hashes_smaller_side: false,
-            rewrites: Rewrites::ALL,
+            rewrites: RewriteSet::ALL,
             inlines_shared_ctes: false,
             verifies_plans: false,
             rechecks_all_rows: false,

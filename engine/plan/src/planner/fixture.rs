@@ -27,7 +27,8 @@ pub(super) fn with_analyzed_query<T>(
         let statement = statements[0].kind.as_dml().expect("a statement that is planned");
         let context = AnalyzeContext { catalog: catalog.view(), env, search_path, params: Params::default() };
         let (mut query, _) = analyze_statement(&statement, context)?;
-        let catalog = &CatalogReader { view: catalog.view(), env, search_path, host: &NoStorage::default() };
+        let catalog =
+            &CatalogReader { view: catalog.view(), env, search_path, host: &StoragelessHost::default() };
         let context = PlannerContext {
             catalog,
             env,
@@ -83,9 +84,9 @@ fn tree_shape(builder: &Builder<'_>, tree: &JoinTree) -> String {
 }
 
 #[derive(Default)]
-struct NoStorage(RefCell<PlannerCache>);
+struct StoragelessHost(RefCell<PlannerCache>);
 
-impl PlannerHost for NoStorage {
+impl PlannerHost for StoragelessHost {
     fn query_remote_value(&self, _: Oid, _: Oid, _: crate::foreign::RemoteStatement<'_>) -> PgResult<String> {
         unreachable!("the fixture has no foreign table")
     }

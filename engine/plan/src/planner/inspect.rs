@@ -12,14 +12,14 @@ pub(crate) fn varies_by_row(expr: &Expr) -> bool {
     let mut varies = false;
     visit::visit(expr, 0, &mut |node, _| {
         varies |= properties::calls_volatile(node);
-        !matches!(node, Expr::SubLink(link) if runs_once(link))
+        !matches!(node, Expr::SubLink(link) if is_uncorrelated_scalar_or_array(link))
     });
     varies
 }
 
 /// Whether a subquery is an uncorrelated scalar or ARRAY subquery. All copies of such a subquery share one plan and one
 /// value.
-pub(super) fn runs_once(link: &SubLink) -> bool {
+pub(super) fn is_uncorrelated_scalar_or_array(link: &SubLink) -> bool {
     matches!(link.kind, SubLinkKind::Expr | SubLinkKind::Array)
         && crate::planner::plan::sublink::outer_ranges(&link.query).is_empty()
 }
@@ -100,8 +100,8 @@ pub(crate) fn is_false_or_null(condition: &Expr) -> bool {
 /// Whether the expression is certain to be NULL when the columns and parameters selected by `is_null` are NULL. It is
 /// not enough for the expression to be false, because NOT and other functions can turn false into true. For conditions,
 /// the weaker `rejects_nulls` suffices.
-pub fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
-    let null = |arg: &Expr| yields_null(arg, is_null);
+pub fn is_null_on_null_input(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
+    let null = |arg: &Expr| is_null_on_null_input(arg, is_null);
     match expr {
         Expr::Var(_) | Expr::Param { .. } => is_null(expr),
         Expr::Call(call) => call.strict && call.args.iter().any(null),
@@ -130,7 +130,8 @@ fn is_non_empty_array(expr: &Expr) -> bool {
 /// Whether a condition cannot be true when all columns selected by `of_interest` are NULL (`find_nonnullable_rels` for
 /// one set of columns).
 pub(crate) fn rejects_nulls(expr: &Expr, of_interest: &dyn Fn(&Var) -> bool) -> bool {
-    let null = |arg: &Expr| yields_null(arg, &|leaf| matches!(leaf, Expr::Var(var) if of_interest(var)));
+    let null =
+        |arg: &Expr| is_null_on_null_input(arg, &|leaf| matches!(leaf, Expr::Var(var) if of_interest(var)));
     match expr {
         Expr::And(args) => args.iter().any(|arg| rejects_nulls(arg, of_interest)),
         Expr::Or(args) => args.iter().all(|arg| rejects_nulls(arg, of_interest)),

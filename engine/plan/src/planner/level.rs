@@ -93,7 +93,7 @@ pub(crate) struct SpecialJoin {
 /// A base relation of the level.
 #[derive(Debug)]
 pub(crate) struct BaseRel {
-    pub range: usize,
+    pub rt_index: usize,
     pub kind: BaseKind,
     /// The conditions that refer only to this relation.
     pub restrictions: Vec<Rc<Clause>>,
@@ -108,7 +108,7 @@ pub(crate) struct BaseRel {
     pub width: i32,
     pub indexes: Vec<Arc<IndexInfo>>,
     /// The scan methods and indexes that a hint allows.
-    pub scan_rule: Option<Box<crate::planner::path::hinted::scans::ScanRule>>,
+    pub scan_rule: Option<Box<crate::planner::path::hinted::scans::ResolvedScanHint>>,
     /// The indexes that a `DisableIndex` hint excludes.
     pub disabled_indexes: Vec<redoubt_functions::Oid>,
     /// For a subquery, the output column that is its only grouping key.
@@ -130,9 +130,9 @@ pub(crate) struct BaseRel {
 
 impl BaseRel {
     /// Creates a base relation without conditions, estimates or paths.
-    pub(crate) fn new(range: usize, kind: BaseKind) -> Self {
+    pub(crate) fn new(rt_index: usize, kind: BaseKind) -> Self {
         BaseRel {
-            range,
+            rt_index,
             kind,
             restrictions: Vec::new(),
             join_clauses: Vec::new(),
@@ -171,10 +171,10 @@ pub(crate) enum BaseKind {
     Subquery(Rc<PlannedLevel>),
     Function,
     Values {
-        rows: usize,
+        row_count: usize,
     },
     Cte {
-        number: usize,
+        cte_index: usize,
         is_work_table: bool,
     },
 }

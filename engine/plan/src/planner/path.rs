@@ -127,15 +127,15 @@ pub(crate) enum PathKind {
     },
     /// Returns the rows of a path if some conditions without variables are true. They are tested only once.
     OneTimeFilter {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         conditions: Vec<Expr>,
     },
     SeqScan {
-        range: usize,
+        rt_index: usize,
         clauses: Vec<Rc<Clause>>,
     },
     IndexScan {
-        range: usize,
+        rt_index: usize,
         index: Arc<IndexInfo>,
         conditions: Vec<IndexClause>,
         filter: Vec<Rc<Clause>>,
@@ -146,7 +146,7 @@ pub(crate) enum PathKind {
         unneeded_columns: Vec<i16>,
     },
     BitmapHeap {
-        range: usize,
+        rt_index: usize,
         bitmap: Rc<BitmapPath>,
         filter: Vec<Rc<Clause>>,
         /// The clauses that need no filter because the bitmap's index conditions imply them, including ORs.
@@ -161,21 +161,21 @@ pub(crate) enum PathKind {
     /// A query that `postgres_fdw` sends to the remote server.
     Remote(Box<remote::RemotePath>),
     Subquery {
-        range: usize,
+        rt_index: usize,
         level: Rc<Level>,
-        sub: Rc<Path>,
+        input: Rc<Path>,
         clauses: Vec<Rc<Clause>>,
     },
     Function {
-        range: usize,
+        rt_index: usize,
         clauses: Vec<Rc<Clause>>,
     },
     Values {
-        range: usize,
+        rt_index: usize,
         clauses: Vec<Rc<Clause>>,
     },
     Cte {
-        range: usize,
+        rt_index: usize,
         clauses: Vec<Rc<Clause>>,
     },
     NestLoop(JoinPath),
@@ -194,32 +194,32 @@ pub(crate) enum PathKind {
     },
     Material(Rc<Path>),
     Memoize {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         keys: Vec<Expr>,
         first_row_only: bool,
     },
     /// Removes duplicates: returns one row for each distinct key.
     Distinct {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         keys: Vec<SortItem>,
     },
     Sort {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         keys: Vec<SortItem>,
         presorted_key_count: usize,
     },
     /// Computes values from a path's rows. Nodes above refer to them as `Var`s of a synthetic range-table entry.
     Compute {
-        sub: Rc<Path>,
-        range: usize,
+        input: Rc<Path>,
+        rt_index: usize,
     },
     /// Expands set-returning calls over a path's rows. `Var`s of the computed range-table entry refer to their results.
     ProjectSet {
-        sub: Rc<Path>,
-        range: usize,
+        input: Rc<Path>,
+        rt_index: usize,
     },
     Aggregate {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         spec: Rc<AggregateSpec>,
         strategy: crate::aggregate::AggStrategy,
     },
@@ -229,19 +229,19 @@ pub(crate) enum PathKind {
         spec: Rc<AggregateSpec>,
     },
     Group {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         spec: Rc<AggregateSpec>,
     },
     Window {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         spec: Rc<WindowSpec>,
     },
     Unique {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         keys: Vec<SortItem>,
     },
     Limit {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         offset: Option<Expr>,
         count: Option<Expr>,
         tie_keys: Vec<SortItem>,
@@ -262,7 +262,7 @@ pub(crate) enum PathKind {
         is_disjoint: bool,
     },
     SetOp {
-        sub: Rc<Path>,
+        input: Rc<Path>,
         op: SetOp,
         all: bool,
         hashed: bool,
@@ -273,27 +273,27 @@ pub(crate) enum PathKind {
     /// the operation's output.
     SetOpLeaf {
         level: Rc<Level>,
-        sub: Rc<Path>,
-        range: usize,
+        input: Rc<Path>,
+        rt_index: usize,
         result_range: usize,
     },
     /// Adds a constant flag column that distinguishes the inputs of a set operation. The column belongs to a synthetic
     /// range-table entry.
     SetOpFlag {
-        sub: Rc<Path>,
-        range: usize,
-        value: i32,
+        input: Rc<Path>,
+        rt_index: usize,
+        flag_value: i32,
     },
     RecursiveUnion {
         non_recursive_term: Rc<Path>,
         recursive_term: Rc<Path>,
-        cte: usize,
+        cte_index: usize,
         result_range: usize,
         column_count: usize,
         distinct_keys: Option<Vec<SortItem>>,
     },
     LockRows {
-        sub: Rc<Path>,
+        input: Rc<Path>,
     },
 }
 
@@ -332,7 +332,7 @@ pub(crate) enum BitmapKind {
 /// are the keys, the functionally dependent columns, the aggregate calls and the GROUPING() masks, in that order.
 #[derive(Clone, Debug)]
 pub(crate) struct AggregateSpec {
-    pub range: usize,
+    pub output_rt_index: usize,
     pub keys: Vec<SortItem>,
     /// Columns that are functionally dependent on the keys, so that any row of the group can supply them.
     pub dependent_columns: Vec<Expr>,
@@ -355,7 +355,7 @@ pub(crate) struct WindowSpec {
     pub run_conditions: Vec<Expr>,
     /// For the topmost window, the run conditions of the windows below it, which it applies as a filter.
     pub lower_run_conditions: Vec<Expr>,
-    pub range: usize,
+    pub output_rt_index: usize,
     pub partition: Vec<SortItem>,
     pub estimated_partitions: f64,
     pub order: Vec<SortItem>,

@@ -1,7 +1,7 @@
 //! Affine transformations in three dimensions. The `geo` crate only supports two.
 
 use super::map_coords;
-use crate::calls::{argument, error, guard};
+use crate::calls::{argument, guard, postgis_error};
 use crate::model::{Coord, Geometry};
 use crate::scalar;
 use crate::stored::StoredGeometry;
@@ -100,7 +100,7 @@ fn scale_geometry(
     factors: StoredGeometry<'_>,
     origin: Option<StoredGeometry<'_>>,
 ) -> PgResult<Geometry> {
-    let by = factors.point().ok_or_else(|| error("ST_Scale takes its factors as a point"))?;
+    let by = factors.point().ok_or_else(|| postgis_error("ST_Scale takes its factors as a point"))?;
     let by = Coord {
         z: if factors.dims.has_z { by.z } else { 1.0 },
         m: if factors.dims.has_m { by.m } else { 1.0 },

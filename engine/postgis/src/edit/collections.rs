@@ -1,6 +1,6 @@
 //! Functions that build collections, and that extract or regroup their members.
 
-use crate::calls::{Geometries, declare_aggregate, error, gather};
+use crate::calls::{Geometries, declare_aggregate, gather_rows, postgis_error};
 use crate::model::{Geometry, Kind, Shape};
 use crate::{gathered, scalar};
 use redoubt_error::PgResult;
@@ -24,7 +24,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     declare_aggregate(
         x,
         "st_collect(geometry) geometry",
-        ("pgis_collect_transfn", gather),
+        ("pgis_collect_transfn", gather_rows),
         ("pgis_collect_finalfn", gathered!(_, |rows| collect(Geometries::from_rows(rows)?, "ST_Collect"))),
     );
     x.function(
@@ -56,7 +56,7 @@ pub(crate) fn collect(Geometries(all): Geometries, function: &str) -> PgResult<O
     for other in &all {
         first.check_same_srid(other, function)?;
         if other.dims != dims {
-            return Err(error("the members of a collection must agree in having Z and M"));
+            return Err(postgis_error("the members of a collection must agree in having Z and M"));
         }
     }
     let shape = Shape::collect(all.into_iter().map(|g| g.shape).collect());
@@ -110,7 +110,11 @@ fn collection_extract(g: Geometry, number: i32) -> PgResult<Geometry> {
     let kind = match number {
         0 => g.shape.leaves().map(Shape::kind).filter(|kind| *kind <= Kind::Polygon).max(),
         1..=3 => Kind::from_number(number as u8),
-        _ => return Err(error("the type to extract must be 1 for points, 2 for lines or 3 for polygons")),
+        _ => {
+            return Err(postgis_error(
+                "the type to extract must be 1 for points, 2 for lines or 3 for polygons",
+            ));
+        }
     };
     Ok(g.map(|shape| match (&shape, kind) {
         (Shape::Collection(..), _) => {

@@ -1,6 +1,6 @@
 //! Functions on the direction of lines and rings, and on the order of members.
 
-use crate::calls::{count_steps, error};
+use crate::calls::{count_steps, postgis_error};
 use crate::curves::{linearize, surfaces_to_polygons};
 use crate::formats::is_closed;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
@@ -40,7 +40,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     );
     x.function(
         "st_scroll(geometry, geometry) geometry",
-        scalar!(|g: Geometry, start: StoredGeometry| scroll(g, start)),
+        scalar!(|g: Geometry, start: StoredGeometry| scroll_ring(g, start)),
     );
 }
 
@@ -160,14 +160,16 @@ fn rotate_ring(ring: &mut Vec<Coord>, start: usize) {
     }
 }
 
-fn scroll(mut g: Geometry, start: StoredGeometry<'_>) -> PgResult<Geometry> {
-    let Shape::LineString(ring) = &mut g.shape else { return Err(error("First argument must be a line")) };
+fn scroll_ring(mut g: Geometry, start: StoredGeometry<'_>) -> PgResult<Geometry> {
+    let Shape::LineString(ring) = &mut g.shape else {
+        return Err(postgis_error("First argument must be a line"));
+    };
     let dims = start.dims;
-    let start = start.point().ok_or_else(|| error("Second argument must be a point"))?;
+    let start = start.point().ok_or_else(|| postgis_error("Second argument must be a point"))?;
     if !is_closed(ring) {
-        return Err(error("ptarray_scroll_in_place: input POINTARRAY is not closed"));
+        return Err(postgis_error("ptarray_scroll_in_place: input POINTARRAY is not closed"));
     }
     let at = ring.iter().position(|at| at.ordinates(g.dims).zip(start.ordinates(dims)).all(|(a, b)| a == b));
-    rotate_ring(ring, at.ok_or_else(|| error("the new start is no vertex of the line"))?);
+    rotate_ring(ring, at.ok_or_else(|| postgis_error("the new start is no vertex of the line"))?);
     Ok(g)
 }

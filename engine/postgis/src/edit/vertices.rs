@@ -1,6 +1,6 @@
 //! Adding, changing and removing vertices.
 
-use crate::calls::{count_steps, error};
+use crate::calls::{count_steps, postgis_error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::scalar;
 use crate::stored::StoredGeometry;
@@ -54,7 +54,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
         scalar!(|g: Geometry, origin: StoredGeometry, x: f64, y: f64, z: f64, m: f64| {
             snap_to_grid(
                 g,
-                origin.point().ok_or_else(|| error("the origin of a grid must be a point"))?,
+                origin.point().ok_or_else(|| postgis_error("the origin of a grid must be a point"))?,
                 Coord { x, y, z, m },
             )
         }),
@@ -70,18 +70,18 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
 
 fn edit_line(mut g: Geometry, edit: impl FnOnce(&mut Vec<Coord>) -> PgResult<()>) -> PgResult<Geometry> {
     let Shape::LineString(path) = &mut g.shape else {
-        return Err(error("First argument must be a LINESTRING"));
+        return Err(postgis_error("First argument must be a LINESTRING"));
     };
     edit(path).map(|()| g)
 }
 
 fn add_point(path: &mut Vec<Coord>, point: StoredGeometry<'_>, at: i32) -> PgResult<()> {
     if point.kind != Kind::Point {
-        return Err(error("ST_AddPoint adds only a point"));
+        return Err(postgis_error("ST_AddPoint adds only a point"));
     }
     let at = if at == -1 { path.len() } else { at as usize };
     if at > path.len() {
-        return Err(error("the position for the new point is outside the line"));
+        return Err(postgis_error("the position for the new point is outside the line"));
     }
     path.splice(at..at, point.point());
     Ok(())
@@ -89,22 +89,23 @@ fn add_point(path: &mut Vec<Coord>, point: StoredGeometry<'_>, at: i32) -> PgRes
 
 fn remove_point(path: &mut Vec<Coord>, at: i32) -> PgResult<()> {
     if !path.is_empty() && at as usize >= path.len() {
-        return Err(error(format!("Point index out of range (0..{})", path.len() - 1)));
+        return Err(postgis_error(format!("Point index out of range (0..{})", path.len() - 1)));
     }
     if path.len() < 3 {
-        return Err(error("Can't remove points from a single segment line"));
+        return Err(postgis_error("Can't remove points from a single segment line"));
     }
     path.remove(at as usize);
     Ok(())
 }
 
 fn replace_point(path: &mut [Coord], at: i32, point: StoredGeometry<'_>) -> PgResult<()> {
-    let point = point.point().ok_or_else(|| error("Third argument must be a POINT"))?;
-    let last = path.len().checked_sub(1).ok_or_else(|| error("an empty line has no point to replace"))?;
+    let point = point.point().ok_or_else(|| postgis_error("Third argument must be a POINT"))?;
+    let last =
+        path.len().checked_sub(1).ok_or_else(|| postgis_error("an empty line has no point to replace"))?;
     let at = if at < 0 { at + path.len() as i32 } else { at };
     *path
         .get_mut(at as usize)
-        .ok_or_else(|| error(format!("abs(Point index) out of range (-)(0..{last})")))? = point;
+        .ok_or_else(|| postgis_error(format!("abs(Point index) out of range (-)(0..{last})")))? = point;
     Ok(())
 }
 
@@ -192,7 +193,7 @@ fn snap_to_grid(g: Geometry, origin: Coord, cell: Coord) -> Geometry {
 
 fn filter_by_m(mut g: Geometry, min: f64, max: f64, keeps_m: bool) -> PgResult<Geometry> {
     if min > max {
-        return Err(error("the range of M ends before it begins"));
+        return Err(postgis_error("the range of M ends before it begins"));
     }
     if g.dims.has_m {
         remove_positions(&mut g.shape, &|path| path.retain(|at| (min..=max).contains(&at.m)));

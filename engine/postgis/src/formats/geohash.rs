@@ -2,7 +2,7 @@
 //! bits.
 
 use crate::boxes::{Bounds, BoxValue};
-use crate::calls::{error, interruptible};
+use crate::calls::{interruptible, postgis_error};
 use crate::model::{Coord, Dims, Geometry};
 use crate::scalar;
 use crate::stored::StoredGeometry;
@@ -55,7 +55,7 @@ fn center(Bounds { min, max }: Bounds) -> [f64; 2] {
 fn encode(bounds: Bounds, letters: i32) -> PgResult<String> {
     let Bounds { min, max } = bounds;
     if min.x < -180.0 || min.y < -90.0 || max.x > 180.0 || max.y > 90.0 {
-        return Err(error(format!(
+        return Err(postgis_error(format!(
             "BOX({} {},{} {}) is beyond the longitudes and latitudes of a geohash",
             min.x, min.y, max.x, max.y
         )));
@@ -100,7 +100,7 @@ fn decode(hash: Option<&str>, letters: Option<i32>) -> PgResult<Option<Bounds>> 
         let value = ALPHABET
             .iter()
             .position(|known| char::from(*known) == letter.to_ascii_lowercase())
-            .ok_or_else(|| error(format!("\"{letter}\" is not a letter of a geohash")))?;
+            .ok_or_else(|| postgis_error(format!("\"{letter}\" is not a letter of a geohash")))?;
         for shift in (0..5).rev() {
             cell[axis][1 - (value >> shift & 1)] = cell[axis][0].midpoint(cell[axis][1]);
             axis = 1 - axis;

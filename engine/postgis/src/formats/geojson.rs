@@ -2,7 +2,7 @@
 
 use super::number::{DEFAULT_DECIMALS, push_numbers, write_separated};
 use super::{check_supported_kinds, crs_name, geometry_argument};
-use crate::calls::{count_steps, error, guard};
+use crate::calls::{count_steps, guard, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84_SRID, member_depth};
 use crate::{scalar, spatial};
 use redoubt_error::{PgError, PgResult};
@@ -201,11 +201,14 @@ struct RawJsonObject<'a>(BTreeMap<String, &'a RawValue>);
 fn validate_json(text: &str) -> PgResult<&RawValue> {
     serde_json::from_str(text).map_err(|fault| {
         if fault.is_eof() {
-            return error(format!("unexpected end of data (at offset {})", text.len()));
+            return postgis_error(format!("unexpected end of data (at offset {})", text.len()));
         }
         let before: usize =
             text.split_inclusive('\n').take(fault.line().saturating_sub(1)).map(str::len).sum();
-        error(format!("unexpected character (at offset {})", before + fault.column().saturating_sub(1)))
+        postgis_error(format!(
+            "unexpected character (at offset {})",
+            before + fault.column().saturating_sub(1)
+        ))
     })
 }
 
@@ -247,7 +250,7 @@ impl<'a> RawJsonObject<'a> {
     }
 
     fn require(&self, name: &str) -> PgResult<&'a RawValue> {
-        self.get(name).ok_or_else(|| error(format!("Unable to find '{name}' in GeoJSON string")))
+        self.get(name).ok_or_else(|| postgis_error(format!("Unable to find '{name}' in GeoJSON string")))
     }
 }
 
@@ -264,7 +267,7 @@ impl Reader {
                 if object.0.is_empty() {
                     invalid_geojson_error()
                 } else {
-                    error("a GeoJSON object lacks its \"type\"")
+                    postgis_error("a GeoJSON object lacks its \"type\"")
                 }
             })?
             .get()
@@ -276,7 +279,7 @@ impl Reader {
                 Ok(Shape::Collection(Kind::GeometryCollection, members.collect::<PgResult<_>>()?))
             }
             Some((kind, _)) => self.read_coordinates(*kind, object.require("coordinates")?),
-            None => Err(error("the \"type\" of a GeoJSON object is not a geometry")),
+            None => Err(postgis_error("the \"type\" of a GeoJSON object is not a geometry")),
         }
     }
 
@@ -295,7 +298,7 @@ impl Reader {
                 let mut rings = Vec::new();
                 for ring in array_elements(json)? {
                     if !ring.get().starts_with('[') {
-                        return Err(error("The 'coordinates' in GeoJSON ring are not an array"));
+                        return Err(postgis_error("The 'coordinates' in GeoJSON ring are not an array"));
                     }
                     rings.extend(Some(self.read_path(ring)?).filter(|ring| !ring.is_empty()));
                     if rings.is_empty() {
@@ -319,7 +322,7 @@ impl Reader {
         let mut ordinates = array_elements(json)?.fuse();
         match [(); 3].map(|()| ordinates.next()) {
             [None, ..] => Ok(None),
-            [_, None, _] => Err(error("a GeoJSON position needs two numbers or more")),
+            [_, None, _] => Err(postgis_error("a GeoJSON position needs two numbers or more")),
             [Some(x), Some(y), None] => Ok(Some(Coord::xy(number(x)?, number(y)?))),
             [Some(x), Some(y), Some(z)] => {
                 self.dims.has_z = true;
@@ -331,9 +334,9 @@ impl Reader {
 
 fn array_elements(json: &RawValue) -> PgResult<impl Iterator<Item = &RawValue>> {
     split_json_items(json, '[')
-        .ok_or_else(|| error("The 'coordinates' in GeoJSON are not sufficiently nested"))
+        .ok_or_else(|| postgis_error("The 'coordinates' in GeoJSON are not sufficiently nested"))
 }
 
 fn invalid_geojson_error() -> PgError {
-    error("invalid GeoJSON representation")
+    postgis_error("invalid GeoJSON representation")
 }

@@ -5,7 +5,7 @@ mod read;
 use super::number::DEFAULT_DECIMALS;
 use super::xml::Writer;
 use super::{check_supported_kinds, crs_name, geometry_argument};
-use crate::calls::{argument, error, guard};
+use crate::calls::{argument, guard, postgis_error};
 use crate::model::{Coord, Dims, Kind, Shape};
 use crate::scalar;
 use quick_xml::escape::escape;
@@ -28,14 +28,14 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
         "text",
     ] {
         x.function(&format!("st_asgml({arguments}) text"), |ctx, args| {
-            guard(|| write(ctx, args, 0).into_datum())
+            guard(|| st_as_gml(ctx, args, 0).into_datum())
         })
         .called_on_null();
     }
     for version in ["", "version int4, "] {
         x.function(
             &format!("st_asgml({version}geog geography, {OPTIONAL_ARGUMENTS}, nprefix text = 'gml', id text = '') text"),
-            |ctx, args| guard(|| write(ctx, args, LINE_STRING_OPTION | LATITUDE_FIRST_OPTION | BOX_ONLY_OPTION).into_datum()),
+            |ctx, args| guard(|| st_as_gml(ctx, args, LINE_STRING_OPTION | LATITUDE_FIRST_OPTION | BOX_ONLY_OPTION).into_datum()),
         );
     }
     for name in ["st_geomfromgml", "st_gmltosql"] {
@@ -50,42 +50,42 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
 
 /// Implements `ST_AsGML`. `refused` is the mask of options to reject, which is used for `geography`. For that type, the
 /// option for long CRS names also implies latitude-first order.
-fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option<String>> {
+fn st_as_gml(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option<String>> {
     let (is_gml3, args) = match args {
         [Datum::Int4(version @ (2 | 3)), rest @ ..] => (*version == 3, rest),
-        [Datum::Int4(_), ..] => return Err(error("Only GML 2 and GML 3 are supported")),
+        [Datum::Int4(_), ..] => return Err(postgis_error("Only GML 2 and GML 3 are supported")),
         _ => (false, args),
     };
     let Some(value) = argument::<Option<&Datum>>(args, 0)? else { return Ok(None) };
-    let (mut g, mut options) =
+    let (mut g, mut option_flags) =
         (geometry_argument(ctx, value)?, argument::<Option<i32>>(args, 2)?.unwrap_or(0));
-    if options & refused != 0 {
-        return Err(error(format!(
-            "Options {options} passed to ST_AsGML(geography) but are only applicable to ST_AsGML(geometry)"
+    if option_flags & refused != 0 {
+        return Err(postgis_error(format!(
+            "Options {option_flags} passed to ST_AsGML(geography) but are only applicable to ST_AsGML(geometry)"
         )));
     }
-    if refused != 0 && options & LONG_CRS_OPTION != 0 {
-        options |= LATITUDE_FIRST_OPTION;
+    if refused != 0 && option_flags & LONG_CRS_OPTION != 0 {
+        option_flags |= LATITUDE_FIRST_OPTION;
     }
-    if is_gml3 && options & LATITUDE_FIRST_OPTION != 0 {
+    if is_gml3 && option_flags & LATITUDE_FIRST_OPTION != 0 {
         g.shape.edit_coords(|at| (at.x, at.y) = (at.y, at.x));
     }
     let prefix = argument::<Option<&str>>(args, 3)?.unwrap_or("gml");
     let id = argument::<Option<&str>>(args, 4)?.filter(|id| is_gml3 && !id.is_empty());
     let style = GmlStyle {
         is_gml3,
-        options,
+        option_flags,
         dims: g.dims,
         decimals: argument::<Option<i32>>(args, 1)?.unwrap_or(DEFAULT_DECIMALS),
         id_attribute: id
             .map(|id| format!(" {prefix}{}id=\"{}\"", if prefix.is_empty() { "" } else { ":" }, escape(id)))
             .unwrap_or_default(),
     };
-    let system = crs_name(ctx.env, g.srid, options & LONG_CRS_OPTION != 0)?
+    let system = crs_name(ctx.env, g.srid, option_flags & LONG_CRS_OPTION != 0)?
         .map(|name| format!(" srsName=\"{}\"", escape(name)))
         .unwrap_or_default();
     let mut xml = Writer::new(prefix);
-    if options & BOX_ONLY_OPTION != 0 {
+    if option_flags & BOX_ONLY_OPTION != 0 {
         style.write_envelope(&mut xml, &g.shape, &system)?;
     } else if g.is_empty() {
         return Ok(None);
@@ -100,7 +100,7 @@ fn write(ctx: &CallContext<'_>, args: &[Datum], refused: i32) -> PgResult<Option
 
 struct GmlStyle {
     is_gml3: bool,
-    options: i32,
+    option_flags: i32,
     dims: Dims,
     decimals: i32,
     /// The `id` attribute, or an empty string.
@@ -117,7 +117,7 @@ impl GmlStyle {
     ) -> (&'static [&'static str], Option<&'static str>) {
         match kind {
             Kind::Point => (&["Point"], None),
-            Kind::LineString if !self.is_gml3 || self.options & LINE_STRING_OPTION != 0 => {
+            Kind::LineString if !self.is_gml3 || self.option_flags & LINE_STRING_OPTION != 0 => {
                 (&["LineString"], None)
             }
             Kind::LineString | Kind::CircularString | Kind::CompoundCurve => (&["Curve", "segments"], None),
@@ -208,7 +208,7 @@ impl GmlStyle {
     }
 
     fn dimension_attribute(&self) -> &'static str {
-        match (self.is_gml3 && self.options & NO_DIMENSION_OPTION == 0, self.dims.has_z) {
+        match (self.is_gml3 && self.option_flags & NO_DIMENSION_OPTION == 0, self.dims.has_z) {
             (false, _) => "",
             (true, false) => " srsDimension=\"2\"",
             (true, true) => " srsDimension=\"3\"",

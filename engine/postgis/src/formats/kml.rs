@@ -3,7 +3,7 @@
 use super::number::DEFAULT_DECIMALS;
 use super::xml::{Element, Writer, parse_coordinate_tuples};
 use super::{check_supported_kinds, geometry_argument};
-use crate::calls::{error, notice};
+use crate::calls::{notice, postgis_error};
 use crate::edit::collections::homogenize;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84_SRID};
 use crate::{scalar, spatial};
@@ -35,7 +35,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
 
 fn write(g: Geometry, decimals: i32, prefix: &str, env: &dyn Env) -> PgResult<Option<String>> {
     let g = match g.srid {
-        0 => return Err(error("ST_AsKML: Input geometry has unknown (0) SRID")),
+        0 => return Err(postgis_error("ST_AsKML: Input geometry has unknown (0) SRID")),
         WGS84_SRID => g,
         _ => spatial::transform(env, g, WGS84_SRID)?,
     };
@@ -132,7 +132,7 @@ impl Reader<'_> {
             .filter(|path| path.len() >= least)
             .ok_or_else(invalid_kml_error)?;
         if path.iter().any(|(_, dims)| *dims != path[0].1) {
-            return Err(error("invalid KML representation: mixed coordinates dimension"));
+            return Err(postgis_error("invalid KML representation: mixed coordinates dimension"));
         }
         self.dims.has_z &= path[0].1.has_z;
         Ok(path.into_iter().map(|(at, _)| at).collect())
@@ -140,5 +140,5 @@ impl Reader<'_> {
 }
 
 fn invalid_kml_error() -> PgError {
-    error("invalid KML representation")
+    postgis_error("invalid KML representation")
 }

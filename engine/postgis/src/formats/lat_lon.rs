@@ -1,6 +1,6 @@
 //! Formats a point in degrees, minutes and seconds.
 
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::Kind;
 use crate::scalar;
 use crate::stored::StoredGeometry;
@@ -13,17 +13,17 @@ const UNITS: [(char, &str); 3] = [('D', "degrees"), ('M', "minutes"), ('S', "sec
 pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_aslatlontext(geom geometry, tmpl text = '') text",
-        scalar!(|g: StoredGeometry, template: &str| write(g, template)),
+        scalar!(|g: StoredGeometry, template: &str| as_lat_lon_text(g, template)),
     );
 }
 
-fn write(g: StoredGeometry<'_>, template: &str) -> PgResult<String> {
+fn as_lat_lon_text(g: StoredGeometry<'_>, template: &str) -> PgResult<String> {
     if g.kind != Kind::Point {
-        return Err(error(format!("ST_AsLatLonText takes a point, not a {}", g.kind.name())));
+        return Err(postgis_error(format!("ST_AsLatLonText takes a point, not a {}", g.kind.name())));
     }
-    let at = g.point().ok_or_else(|| error("an empty point has no latitude and longitude"))?;
+    let at = g.point().ok_or_else(|| postgis_error("an empty point has no latitude and longitude"))?;
     if template.len() > MAX_TEMPLATE_BYTES {
-        return Err(error(format!("the template is longer than {MAX_TEMPLATE_BYTES} bytes")));
+        return Err(postgis_error(format!("the template is longer than {MAX_TEMPLATE_BYTES} bytes")));
     }
     let template = if template.is_empty() { "D°M'S.SSS\"C" } else { template };
     let is_past_pole = crate::types::wrap_longitude(at.y).abs() > 90.0;
@@ -39,16 +39,16 @@ fn format_angle(degrees: f64, template: &str, directions: [&str; 2]) -> PgResult
     for (at, (letter, name)) in UNITS.into_iter().enumerate() {
         let Some((first, last)) = template.find(letter).zip(template.rfind(letter)) else {
             if at == 0 {
-                return Err(error(format!("the template has no field for {name}")));
+                return Err(postgis_error(format!("the template has no field for {name}")));
             }
             continue;
         };
         let field = &template[first..=last];
         if !matches!(field.trim_matches(letter), "" | ".") {
-            return Err(error(format!("the template has several fields for {name}")));
+            return Err(postgis_error(format!("the template has several fields for {name}")));
         }
         if fields.len() < at {
-            return Err(error(format!(
+            return Err(postgis_error(format!(
                 "the template has a field for {name}, but none for {}",
                 UNITS[at - 1].1
             )));

@@ -1,7 +1,7 @@
 //! Google's encoded polyline format: latitude and longitude deltas, with five bits per character.
 
 use super::twkb::{unzigzag, zigzag};
-use crate::calls::{error, interruptible};
+use crate::calls::{interruptible, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, WGS84_SRID};
 use crate::scalar;
 use redoubt_error::PgResult;
@@ -30,10 +30,10 @@ fn scale_factor(decimals: i32) -> f64 {
 
 fn encode(g: &Geometry, scale: f64) -> PgResult<String> {
     if g.srid != WGS84_SRID {
-        return Err(error("Only SRID 4326 is supported."));
+        return Err(postgis_error("Only SRID 4326 is supported."));
     }
     if !matches!(g.kind(), Kind::LineString | Kind::MultiPoint) {
-        return Err(error(format!("a {} cannot be written as an encoded polyline", g.kind().name())));
+        return Err(postgis_error(format!("a {} cannot be written as an encoded polyline", g.kind().name())));
     }
     let (mut out, mut pen) = (String::new(), [0; 2]);
     for (axis, value) in g.shape.coords().flat_map(|at| [(0, at.y), (1, at.x)]) {
@@ -63,7 +63,7 @@ fn decode(text: &str, scale: f64) -> PgResult<Geometry> {
         || text.bytes().any(|letter| !(FIRST_CHAR..=b'~').contains(&letter))
         || text.bytes().next_back() >= Some(FIRST_CHAR + CONTINUATION_BIT)
     {
-        return Err(error("invalid encoded polyline"));
+        return Err(postgis_error("invalid encoded polyline"));
     }
     let (mut x, mut y) = (0.0, 0.0);
     let mut path = Vec::from_iter(interruptible(steps.chunks(2)).map(|step| {

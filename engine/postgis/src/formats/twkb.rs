@@ -2,7 +2,7 @@
 //! integers.
 
 use super::{check_supported_kinds, is_closed};
-use crate::calls::{Geometries, argument, count_steps, error, guard};
+use crate::calls::{Geometries, argument, count_steps, guard, postgis_error};
 use crate::edit::collections::collect;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use crate::{scalar, spatial};
@@ -21,7 +21,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
     const OPTIONAL_ARGUMENTS: &str = "prec int4 = NULL, prec_z int4 = NULL, prec_m int4 = NULL, with_sizes bool = NULL, with_boxes bool = NULL";
     for first in ["geom geometry", "geom geometry[], ids int8[]"] {
         x.function(&format!("st_astwkb({first}, {OPTIONAL_ARGUMENTS}) bytea"), |ctx, args| {
-            guard(|| write(ctx, args).into_datum())
+            guard(|| st_as_twkb(ctx, args).into_datum())
         })
         .called_on_null();
     }
@@ -42,11 +42,11 @@ pub(super) fn unzigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
-fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
+fn st_as_twkb(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
     let (g, ids, options) = match args {
         [Datum::Array(shapes), Datum::Array(ids), options @ ..] => {
             if shapes.elems.len() != ids.elems.len() {
-                return Err(error("ST_AsTWKB needs as many identifiers as geometries"));
+                return Err(postgis_error("ST_AsTWKB needs as many identifiers as geometries"));
             }
             let pairs =
                 shapes.elems.iter().zip(ids.elems.iter()).filter(|(g, id)| !g.is_null() && !id.is_null());
@@ -71,10 +71,10 @@ fn write(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Option<Vec<u8>>> {
         argument::<Option<i32>>(options, 2)?.unwrap_or(0),
     ];
     if !(-7..=7).contains(&plane) {
-        return Err(error("TWKB keeps from -7 to 7 decimals of X and Y"));
+        return Err(postgis_error("TWKB keeps from -7 to 7 decimals of X and Y"));
     }
     if g.dims != Dims::XY && decimals[1..].iter().any(|decimals| !(0..=7).contains(decimals)) {
-        return Err(error("TWKB keeps from 0 to 7 decimals of Z and M"));
+        return Err(postgis_error("TWKB keeps from 0 to 7 decimals of Z and M"));
     }
     let flag = |at, flag| {
         argument::<Option<bool>>(options, at).map(|is_set| if is_set == Some(true) { flag } else { 0 })
@@ -212,11 +212,11 @@ impl Reader<'_> {
         let (first, flags) = (self.read_byte()?, self.read_byte()?);
         let kind = Kind::from_number(first & 15)
             .filter(|kind| *kind <= Kind::GeometryCollection)
-            .ok_or_else(|| error("TWKB has no type of this number"))?;
+            .ok_or_else(|| postgis_error("TWKB has no type of this number"))?;
         let more = if flags & HAS_DIMS == 0 { 0 } else { i32::from(self.read_byte()?) };
         let dims = Dims { has_z: more & 1 != 0, has_m: more & 2 != 0 };
         if depth > 0 && dims != self.dims {
-            return Err(error("the members of a collection must agree in having Z and M"));
+            return Err(postgis_error("the members of a collection must agree in having Z and M"));
         }
         (self.dims, self.previous_position) = (dims, [0; 4]);
         self.scale_factors = scale_factors([unzigzag((first >> 4).into()) as i32, more >> 2 & 7, more >> 5]);
@@ -234,7 +234,9 @@ impl Reader<'_> {
         }
         let count = self.read_varint()?;
         Ok(match kind {
-            Kind::LineString if count == 1 => return Err(error("a LineString needs two points or more")),
+            Kind::LineString if count == 1 => {
+                return Err(postgis_error("a LineString needs two points or more"));
+            }
             Kind::LineString => {
                 Shape::LineString((0..count).map(|_| self.read_coord()).collect::<PgResult<_>>()?)
             }
@@ -256,7 +258,11 @@ impl Reader<'_> {
         if !is_closed(&ring) {
             ring.extend(ring.first().copied());
         }
-        if ring.len() < 4 { Err(error("a Polygon needs rings of four points or more")) } else { Ok(ring) }
+        if ring.len() < 4 {
+            Err(postgis_error("a Polygon needs rings of four points or more"))
+        } else {
+            Ok(ring)
+        }
     }
 
     fn read_coord(&mut self) -> PgResult<Coord> {
@@ -291,5 +297,5 @@ impl Reader<'_> {
 }
 
 fn truncated_input_error() -> PgError {
-    error("TWKB ends too early")
+    postgis_error("TWKB ends too early")
 }

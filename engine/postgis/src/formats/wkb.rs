@@ -1,7 +1,7 @@
 //! Well-known binary (WKB), as defined by ISO 13249 and as extended by PostGIS.
 
 use super::{Dialect, is_closed};
-use crate::calls::{count_steps, error, interruptible};
+use crate::calls::{count_steps, interruptible, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory;
@@ -36,29 +36,29 @@ pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> PgResult<String> {
 /// Reads ISO WKB or PostGIS's EWKB, and rejects unclosed rings and lines with too few points. The SRID is returned as
 /// given, without validation.
 pub(crate) fn read(bytes: &[u8]) -> PgResult<Geometry> {
-    let g = read_unchecked(bytes)?;
+    let g = read_without_validation(bytes)?;
     let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), find_structural_error(leaf)?)));
-    flawed.map_or(Ok(g), |(kind, lack)| Err(error(format!("a {} needs {lack}", kind.name()))))
+    flawed.map_or(Ok(g), |(kind, lack)| Err(postgis_error(format!("a {} needs {lack}", kind.name()))))
 }
 
 /// Reads hexadecimal WKB. It accepts every geometry that can be stored, because dumps use this format.
 pub(crate) fn read_hex(text: &str) -> PgResult<Geometry> {
     let (pairs, []) = text.as_bytes().as_chunks() else {
-        return Err(error(format!("hexadecimal WKB has an odd number of digits: {}", text.len())));
+        return Err(postgis_error(format!("hexadecimal WKB has an odd number of digits: {}", text.len())));
     };
     let digit = |byte: u8| {
         char::from(byte)
             .to_digit(16)
-            .ok_or_else(|| error(format!("\"{}\" is not a hexadecimal digit", char::from(byte))))
+            .ok_or_else(|| postgis_error(format!("\"{}\" is not a hexadecimal digit", char::from(byte))))
     };
-    read_unchecked(
+    read_without_validation(
         &interruptible(pairs)
             .map(|&[high, low]| Ok((digit(high)? << 4 | digit(low)?) as u8))
             .collect::<PgResult<Vec<u8>>>()?,
     )
 }
 
-fn read_unchecked(bytes: &[u8]) -> PgResult<Geometry> {
+fn read_without_validation(bytes: &[u8]) -> PgResult<Geometry> {
     memory::check_allocation(2 * bytes.len())?;
     Reader { rest: bytes, is_big_endian: false }.read_geometry(0)
 }
@@ -156,7 +156,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn read_geometry(&mut self, depth: usize) -> PgResult<Geometry> {
         let [order @ 0..=1] = self.read_bytes()? else {
-            return Err(error("the byte order of WKB must be 0 or 1"));
+            return Err(postgis_error("the byte order of WKB must be 0 or 1"));
         };
         self.is_big_endian = order == 0;
         let full = u32::from_le_bytes(self.read_bytes()?);
@@ -164,7 +164,7 @@ impl Reader<'_> {
         let (kind, _) = Kind::ALL
             .into_iter()
             .find(|(kind, _)| type_code(*kind) == code && iso < 4)
-            .ok_or_else(|| error(format!("WKB has no type of the number {full}")))?;
+            .ok_or_else(|| postgis_error(format!("WKB has no type of the number {full}")))?;
         let dims =
             Dims { has_z: full & HAS_Z != 0 || iso & 1 != 0, has_m: full & HAS_M != 0 || iso & 2 != 0 };
         let srid = if full & HAS_SRID == 0 { 0 } else { i32::from_le_bytes(self.read_bytes()?) };
@@ -178,7 +178,7 @@ impl Reader<'_> {
             Kind::Polygon => Shape::Polygon(self.read_list(path)?),
             Kind::Triangle => match self.read_list(path)? {
                 rings if rings.len() > 1 => {
-                    return Err(error(format!("a Triangle has one ring, not {}", rings.len())));
+                    return Err(postgis_error(format!("a Triangle has one ring, not {}", rings.len())));
                 }
                 rings => Shape::Triangle(rings.concat()),
             },
@@ -189,7 +189,7 @@ impl Reader<'_> {
                     if member.dims == dims {
                         Ok(member.shape)
                     } else {
-                        Err(error("the members of a collection must agree in having Z and M"))
+                        Err(postgis_error("the members of a collection must agree in having Z and M"))
                     }
                 })?,
             ),
@@ -223,5 +223,5 @@ impl Reader<'_> {
 }
 
 fn truncated_input_error() -> PgError {
-    error("WKB ends too early")
+    postgis_error("WKB ends too early")
 }

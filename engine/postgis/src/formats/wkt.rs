@@ -2,7 +2,7 @@
 
 use super::Dialect;
 use super::number::{push_numbers, write_separated};
-use crate::calls::{count_steps, error};
+use crate::calls::{count_steps, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::memory;
@@ -22,7 +22,7 @@ pub(crate) fn write(g: &Geometry, dialect: Dialect, decimals: i32) -> String {
 /// Reads ISO WKT or PostGIS's EWKT. The SRID is returned as given, without validation.
 pub(crate) fn read(text: &str) -> PgResult<Geometry> {
     if text.is_empty() {
-        return Err(error(INVALID_GEOMETRY_MESSAGE));
+        return Err(postgis_error(INVALID_GEOMETRY_MESSAGE));
     }
     memory::check_allocation(text.len() * size_of::<Coord>() / "0 0,".len())?;
     let (srid, rest) = split_srid(text).unwrap_or((0, text));
@@ -194,7 +194,7 @@ impl Parser<'_> {
         let end = self.text.len() - self.rest.len();
         let (dots, start) = if end > 40 { ("...", self.text.ceil_char_boundary(end - 37)) } else { ("", 0) };
         let near = &self.text[start..end];
-        error(message).hint(format!("Reading stopped at byte {end}, after \"{dots}{near}\"."))
+        postgis_error(message).hint(format!("Reading stopped at byte {end}, after \"{dots}{near}\"."))
     }
 }
 

@@ -47,7 +47,7 @@ pub enum Join {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Side {
+pub enum BufferSide {
     Both,
     Left,
     Right,
@@ -61,7 +61,7 @@ pub struct BufferStyle {
     pub join: Join,
     /// The maximum distance of a mitre from its vertex, in multiples of the buffer width.
     pub mitre_limit: f64,
-    pub side: Side,
+    pub side: BufferSide,
 }
 
 impl Default for BufferStyle {
@@ -71,21 +71,21 @@ impl Default for BufferStyle {
             cap: Cap::Round,
             join: Join::Round,
             mitre_limit: 5.0,
-            side: Side::Both,
+            side: BufferSide::Both,
         }
     }
 }
 
 pub fn buffer(parts: &PlanarParts, width: f64, style: BufferStyle) -> PgResult<Vec<Polygon>> {
-    let width = if style.side == Side::Right { -width } else { width };
-    let is_round = (style.cap, style.join, style.side) == (Cap::Round, Join::Round, Side::Both);
+    let width = if style.side == BufferSide::Right { -width } else { width };
+    let is_round = (style.cap, style.join, style.side) == (Cap::Round, Join::Round, BufferSide::Both);
     let pen = BufferBuilder { width: width.abs(), style, skips_concavities: is_round };
     let mut areas = Vec::new();
     for polygon in &parts.polygons {
         areas.extend(pen.buffer_polygon(polygon, width < 0.0)?);
     }
     for mut line in parts.lines.iter().map(without_repeated_points) {
-        if style.side != Side::Both && line.0.len() > 1 {
+        if style.side != BufferSide::Both && line.0.len() > 1 {
             if width < 0.0 {
                 line.0.reverse();
             }
@@ -133,8 +133,8 @@ struct BufferBuilder {
 }
 
 impl BufferBuilder {
-    fn new_outline(&self) -> Outline {
-        Outline {
+    fn new_outline(&self) -> RawOffsetCurve {
+        RawOffsetCurve {
             width: self.width,
             style: self.style,
             vertices: Vec::new(),
@@ -166,7 +166,7 @@ impl BufferBuilder {
         kept
     }
 
-    fn fill_outlines(&self, outlines: Vec<Outline>) -> PgResult<Vec<Polygon>> {
+    fn fill_outlines(&self, outlines: Vec<RawOffsetCurve>) -> PgResult<Vec<Polygon>> {
         interrupts::check()?;
         let mut rings: Vec<LineString> = outlines.into_iter().map(|one| LineString(one.vertices)).collect();
         rings.iter_mut().for_each(LineString::close);
@@ -210,7 +210,7 @@ impl BufferBuilder {
         }
     }
 
-    fn open_path_outline(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<Outline> {
+    fn open_path_outline(&self, path: &[Coord], [first, last]: [Cap; 2]) -> PgResult<RawOffsetCurve> {
         let mut outline = self.new_outline();
         for (side, cap) in [(path, last), (&reversed(path), first)] {
             outline.append_joins(&self.skip_concavities(side))?;
@@ -242,12 +242,12 @@ impl BufferBuilder {
     }
 
     fn buffer_left_side(&self, path: &[Coord]) -> PgResult<Vec<Polygon>> {
-        let mut outline = Outline { vertices: reversed(path), ..self.new_outline() };
+        let mut outline = RawOffsetCurve { vertices: reversed(path), ..self.new_outline() };
         outline.append_left_side(path)?;
         self.fill_outlines(vec![outline])
     }
 
-    fn ring_left_outline(&self, ring: &[Coord]) -> PgResult<Outline> {
+    fn ring_left_outline(&self, ring: &[Coord]) -> PgResult<RawOffsetCurve> {
         let mut outline = self.new_outline();
         outline.append_joins(&self.skip_concavities(&[&[ring[ring.len() - 2]], ring].concat()))?;
         Ok(outline)
@@ -302,7 +302,7 @@ fn is_ring(path: &[Coord]) -> bool {
     path.len() > 3 && path.first() == path.last()
 }
 
-fn has_dense_inner_loops(outlines: &[Outline]) -> bool {
+fn has_dense_inner_loops(outlines: &[RawOffsetCurve]) -> bool {
     let mut squares = FxHashMap::<_, usize>::default();
     for outline in outlines {
         // Count each outline as a detour too, because the outlines of many small holes intersect each other in the same
@@ -331,7 +331,7 @@ fn reversed(path: &[Coord]) -> Vec<Coord> {
 }
 
 /// A raw offset curve on the left side of a path.
-struct Outline {
+struct RawOffsetCurve {
     width: f64,
     style: BufferStyle,
     vertices: Vec<Coord>,
@@ -340,7 +340,7 @@ struct Outline {
     inner_loop_vertices: Vec<Coord>,
 }
 
-impl Outline {
+impl RawOffsetCurve {
     /// Returns the vector from a segment to its offset line.
     fn offset_vector(&self, from: Coord, to: Coord) -> Coord {
         ((to - from) * self.width / (to - from).magnitude()).left()

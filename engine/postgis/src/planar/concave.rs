@@ -24,8 +24,8 @@ pub fn concave_hull_by_erosion(
     let (least, most) = (lengths().fold(f64::MAX, f64::min), lengths().fold(0.0, f64::max));
     let mut hull = Hull {
         max_edge_length: if ratio == 0.0 { 0.0 } else { least + (most - least) * ratio },
-        is_removed: vec![false; mesh.num_all_faces()],
-        is_on_border: vec![false; mesh.num_vertices()],
+        is_face_removed: vec![false; mesh.num_all_faces()],
+        is_vertex_on_border: vec![false; mesh.num_vertices()],
         long_border_edges: BinaryHeap::new(),
     };
     mesh.directed_edges().filter(|edge| edge.face().is_outer()).for_each(|edge| hull.remove_face(edge));
@@ -35,12 +35,12 @@ pub fn concave_hull_by_erosion(
     );
     seeds.sort_by(|a, b| edge_length(*b).total_cmp(&edge_length(*a)));
     for sides in seeds.into_iter().map(|edge| [edge, edge.next(), edge.prev()]) {
-        if !sides.iter().any(|side| hull.is_on_border[side.from().index()]) {
+        if !sides.iter().any(|side| hull.is_vertex_on_border[side.from().index()]) {
             sides.into_iter().for_each(|side| hull.remove_face(side));
             hull.erode(mesh)?;
         }
     }
-    let is_removed = |edge: Edge<'_>| hull.is_removed[edge.face().index()];
+    let is_removed = |edge: Edge<'_>| hull.is_face_removed[edge.face().index()];
     let border = mesh.directed_edges().filter(|edge| is_removed(*edge) && !is_removed(edge.rev()));
     let border = Vec::from_iter(border.map(|edge| LineString(edge.vertices().map(|end| *end.data()).into())));
     let (mut shells, holes): (Vec<_>, _) =
@@ -51,9 +51,9 @@ pub fn concave_hull_by_erosion(
 struct Hull {
     max_edge_length: f64,
     /// Whether each face has been removed.
-    is_removed: Vec<bool>,
+    is_face_removed: Vec<bool>,
     /// Whether each vertex is on the hull's border.
-    is_on_border: Vec<bool>,
+    is_vertex_on_border: Vec<bool>,
     /// The border edges that are too long, longest first. Each is keyed by the bit pattern of its length, which sorts
     /// in the same order as the length.
     long_border_edges: BinaryHeap<(u64, FixedDirectedEdgeHandle)>,
@@ -62,8 +62,8 @@ struct Hull {
 impl Hull {
     /// Removes the triangle (face) of `edge` from the hull, which exposes the triangle on the edge's other side.
     fn remove_face(&mut self, edge: Edge<'_>) {
-        self.is_removed[edge.face().index()] = true;
-        self.is_on_border[edge.from().index()] = true;
+        self.is_face_removed[edge.face().index()] = true;
+        self.is_vertex_on_border[edge.from().index()] = true;
         self.long_border_edges.extend(
             (edge_length(edge) > self.max_edge_length)
                 .then(|| (edge_length(edge).to_bits(), edge.rev().fix())),
@@ -75,7 +75,7 @@ impl Hull {
     fn erode(&mut self, mesh: &DelaunayTriangulation<Coord>) -> PgResult<()> {
         while let Some(edge) = self.long_border_edges.pop().map(|(_, edge)| mesh.directed_edge(edge)) {
             interrupts::check()?;
-            if !self.is_on_border[edge.next().to().index()] {
+            if !self.is_vertex_on_border[edge.next().to().index()] {
                 self.remove_face(edge.next());
                 self.remove_face(edge.prev());
             }

@@ -5,7 +5,7 @@ use super::segments::{
     Segment, closest_point_fraction, coord_key, distance, max_abs_coordinate, segment_tree,
 };
 use super::{check_coordinate_range, reserve_vertex_memory};
-use crate::calls::{count_steps, error};
+use crate::calls::{count_steps, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use geo::{LineString, Polygon};
 use redoubt_error::PgResult;
@@ -132,7 +132,7 @@ pub fn sum_with_positive_zero(terms: impl Iterator<Item = f64>) -> f64 {
 pub fn expect_line<'a>(geometry: &'a Geometry, message: &str) -> PgResult<&'a [Coord]> {
     match &geometry.shape {
         Shape::LineString(path) => Ok(path),
-        _ => Err(error(message)),
+        _ => Err(postgis_error(message)),
     }
 }
 
@@ -140,7 +140,7 @@ pub fn expect_line<'a>(geometry: &'a Geometry, message: &str) -> PgResult<&'a [C
 pub fn expect_point(geometry: &Geometry, message: &str) -> PgResult<Option<Coord>> {
     match geometry.shape {
         Shape::Point(at) => Ok(at),
-        _ => Err(error(message)),
+        _ => Err(postgis_error(message)),
     }
 }
 
@@ -168,7 +168,7 @@ pub fn result_with_input_z(inputs: &[&Geometry], mut shape: Shape) -> PgResult<G
         (LazyCell::new(|| segment_tree(&lines)), (max_abs_coordinate(&lines) * 1e-12).powi(2));
     let between = |at: geo::Coord| {
         let along = |segment: &Segment| {
-            let ends = &paths[segment.path_index][segment.index..];
+            let ends = &paths[segment.path_index][segment.index_in_path..];
             interpolate(ends[0], *ends.get(1).unwrap_or(&ends[0]), closest_point_fraction(segment.line, at)).z
         };
         let mut nearest = tree.nearest_neighbor_iter_with_distance_2(at.into()).peekable();

@@ -7,7 +7,7 @@
 use super::noding::{Nodes, node_paths};
 use super::reserve_vertex_memory;
 use super::segments::{CoordKey, compare_angles, compare_positions, coord_key, orientation, segments};
-use crate::calls::{error, interruptible};
+use crate::calls::{interruptible, postgis_error};
 use geo::{Coord, Line, LineString, Orientation, Polygon};
 use redoubt_error::{PgError, PgResult};
 use rustc_hash::FxHashMap;
@@ -66,7 +66,7 @@ pub fn enclosed_area(rings: &[LineString], fill: FillRule, start: RingStart) -> 
 /// Returns the error for rings that still intersect at a point other than a vertex. This can happen because orientation
 /// tests are inexact when products of coordinates underflow.
 pub fn not_noded_error() -> PgError {
-    error("could not find all crossings of this geometry")
+    postgis_error("could not find all crossings of this geometry")
 }
 
 /// One or more identical segments, directed from the smaller end point to the greater. For a vertical edge, the left
@@ -146,7 +146,7 @@ impl PartialEq for ActiveEdge<'_> {
 impl Eq for ActiveEdge<'_> {}
 
 /// An edge with exactly one filled side.
-struct Border {
+struct BorderEdge {
     /// The edge, directed so that the filled side is on its right.
     line: Line,
     is_filled_above: bool,
@@ -155,7 +155,7 @@ struct Border {
     border_below: Option<usize>,
 }
 
-fn find_borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Border> {
+fn find_borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<BorderEdge> {
     let mut by_end = Vec::from_iter(0..edges.len());
     by_end.sort_by(|a, b| compare_positions(&edges[*a].line.end, &edges[*b].line.end));
     let (mut by_end, mut swept, mut borders) = (by_end.into_iter().peekable(), BTreeSet::new(), Vec::new());
@@ -174,7 +174,7 @@ fn find_borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Bor
             (add_windings(below, *winding_delta), is_filled(add_windings(below, *winding_delta)));
         if is_filled_above != is_filled(below) {
             let line = if is_filled_above { Line::new(line.end, line.start) } else { *line };
-            borders.push(Border { line, is_filled_above, border_below });
+            borders.push(BorderEdge { line, is_filled_above, border_below });
             border_below = Some(borders.len() - 1);
         }
         above.push((windings, border_below));
@@ -185,7 +185,7 @@ fn find_borders(edges: &[Edge], is_filled: impl Fn(Windings) -> bool) -> Vec<Bor
 
 /// Traces the boundary of each filled face, and splits off a ring whenever the walk returns to a vertex. As a result,
 /// no ring touches itself and no interior is disconnected.
-fn trace_rings(borders: &[Border]) -> PgResult<Vec<Vec<usize>>> {
+fn trace_rings(borders: &[BorderEdge]) -> PgResult<Vec<Vec<usize>>> {
     // End point `2b` is the start of border `b`, and `2b + 1` is its end.
     let position =
         |end: usize| if end & 1 == 0 { borders[end / 2].line.start } else { borders[end / 2].line.end };

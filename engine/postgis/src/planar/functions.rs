@@ -15,7 +15,7 @@ mod tiles;
 mod triangles;
 mod validation;
 
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::Geometry;
 use redoubt_error::PgResult;
 use redoubt_extensions::definition::ExtensionDefinition;
@@ -44,5 +44,5 @@ fn check_all_same_srid(all: &[Geometry], function: &str) -> PgResult<()> {
 }
 
 fn require(condition: bool, message: &str) -> PgResult<()> {
-    if condition { Ok(()) } else { Err(error(message)) }
+    if condition { Ok(()) } else { Err(postgis_error(message)) }
 }

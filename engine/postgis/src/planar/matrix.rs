@@ -153,7 +153,7 @@ struct RelateOperand<'a> {
 }
 
 /// A piece of a shape's outline that starts at a vertex where the two shapes' outlines meet.
-struct Ray {
+struct OutlineRay {
     next_vertex: Coord,
     label: EdgeLabel,
 }
@@ -185,7 +185,7 @@ impl RelateOperand<'_> {
     }
 
     /// Fills `rays` with the pieces of this shape's outline that start at the point `node`, in counterclockwise order.
-    fn collect_rays(&self, node: Coord, rays: &mut Vec<Ray>) {
+    fn collect_rays(&self, node: Coord, rays: &mut Vec<OutlineRay>) {
         rays.clear();
         self.shape.any_segment_in_window(
             bbox_from_corners(node, node),
@@ -193,7 +193,7 @@ impl RelateOperand<'_> {
                 let is_left = self.is_interior_left.get(path_index) == Some(&true);
                 for (next_vertex, is_left) in [(line.end, is_left), (line.start, !is_left)] {
                     if next_vertex != node && line.intersects(&node) {
-                        rays.push(Ray { next_vertex, label: self.outline_label(is_left) });
+                        rays.push(OutlineRay { next_vertex, label: self.outline_label(is_left) });
                     }
                 }
                 false
@@ -214,7 +214,7 @@ impl RelateOperand<'_> {
 /// Returns the locations (interior, boundary or exterior) of an edge and of its two sides, relative to a shape. The
 /// edge leaves the point `node` in the direction of `toward`, and `rays` are the pieces of the shape's outline that
 /// start at that point.
-fn label_for_direction(node: Coord, toward: Coord, rays: &[Ray]) -> EdgeLabel {
+fn label_for_direction(node: Coord, toward: Coord, rays: &[OutlineRay]) -> EdgeLabel {
     let up_to = rays.partition_point(|ray| compare_angles(node, ray.next_vertex, toward).is_le());
     match rays[..up_to].last().or(rays.last()) {
         Some(along) if compare_angles(node, along.next_vertex, toward).is_eq() => along.label,

@@ -100,8 +100,8 @@ pub fn round_to_grid(at: Coord) -> Coord {
 fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<SegmentSplit>) {
     let along = |(segment, at): &SegmentSplit| (*at - segment.line.start).dot_product(segment.line.delta());
     cuts.sort_by(|a, b| {
-        a.0.position()
-            .cmp(&b.0.position())
+        a.0.path_and_index()
+            .cmp(&b.0.path_and_index())
             .then(along(a).total_cmp(&along(b)))
             .then(compare_positions(&a.1, &b.1))
     });
@@ -110,7 +110,9 @@ fn insert_vertices(paths: &mut [LineString], mut cuts: Vec<SegmentSplit>) {
         let mut cuts = cuts.iter().peekable();
         for (index, vertex) in std::mem::take(path).into_iter().enumerate() {
             path.push(vertex);
-            path.extend(std::iter::from_fn(|| cuts.next_if(|cut| cut.0.index == index)).map(|cut| cut.1));
+            path.extend(
+                std::iter::from_fn(|| cuts.next_if(|cut| cut.0.index_in_path == index)).map(|cut| cut.1),
+            );
         }
         path.dedup();
     }
@@ -152,14 +154,14 @@ fn find_segment_splits(
 /// despite rounding.
 struct IntersectionPoints {
     scale: f64,
-    cells: FxHashMap<(i64, i64), Coord>,
+    point_by_cell: FxHashMap<(i64, i64), Coord>,
 }
 
 impl IntersectionPoints {
     fn new(paths: &[LineString]) -> IntersectionPoints {
         IntersectionPoints {
             scale: scale_factor_for_bits(paths, INTERSECTION_PRECISION_BITS),
-            cells: FxHashMap::default(),
+            point_by_cell: FxHashMap::default(),
         }
     }
 
@@ -171,8 +173,8 @@ impl IntersectionPoints {
         }
         let (x, y) = ((at.x * self.scale) as i64, (at.y * self.scale) as i64);
         let mut around = [0, -1, 1].into_iter().flat_map(|dx| [0, -1, 1].map(|dy| (x + dx, y + dy)));
-        let known = around.find_map(|cell| self.cells.get(&cell).copied());
-        known.unwrap_or_else(|| *self.cells.entry((x, y)).or_insert(at))
+        let known = around.find_map(|cell| self.point_by_cell.get(&cell).copied());
+        known.unwrap_or_else(|| *self.point_by_cell.entry((x, y)).or_insert(at))
     }
 }
 

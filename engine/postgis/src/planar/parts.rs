@@ -13,7 +13,7 @@ use rstar::{Envelope, RTree, RTreeObject};
 use std::cell::{Cell, OnceCell};
 
 /// The number of linear scans that together cost about as much as building an index.
-const SCANS_BEFORE_INDEX: usize = 8;
+const SCANS_BEFORE_INDEXING: usize = 8;
 /// The maximum number of vertices for which no index is built, because a linear scan is as fast as an index search.
 const MAX_VERTICES_WITHOUT_INDEX: usize = 16;
 
@@ -100,10 +100,10 @@ impl PlanarParts {
     /// Iterates over all segments, including a zero-length segment for each point.
     pub fn segments(&self) -> impl Iterator<Item = Segment> {
         let points = interruptible(&self.points).enumerate();
-        segments(self.paths()).chain(points.map(|(index, at)| Segment {
+        segments(self.paths()).chain(points.map(|(index_in_path, at)| Segment {
             line: Line::new(*at, *at),
             path_index: usize::MAX,
-            index,
+            index_in_path,
         }))
     }
 
@@ -267,6 +267,6 @@ impl IndexedShape {
     /// yet.
     pub fn should_scan(&self) -> bool {
         self.vertex_count <= MAX_VERTICES_WITHOUT_INDEX
-            || self.scan_count.replace(self.scan_count.get() + 1) < SCANS_BEFORE_INDEX
+            || self.scan_count.replace(self.scan_count.get() + 1) < SCANS_BEFORE_INDEXING
     }
 }

@@ -18,11 +18,11 @@ const MAX_ENTRIES: usize = 16;
 const MAX_UNREFERENCED_BYTES: usize = 4 << 20;
 
 /// A cache entry: a geometry's stored bytes, and its decoded and indexed form.
-type Entry = (Arc<[u8]>, Rc<PreparedGeometry>);
+type CacheEntry = (Arc<[u8]>, Rc<PreparedGeometry>);
 
 /// The cached geometries, with the most recently used first.
 #[derive(Default)]
-struct PreparedCache(RefCell<Vec<Entry>>);
+struct PreparedCache(RefCell<Vec<CacheEntry>>);
 
 /// Like `scalar!`, but for a closure whose first two arguments are [`Operand`]s.
 macro_rules! of_operands {

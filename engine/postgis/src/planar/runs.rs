@@ -60,7 +60,7 @@ struct SegmentRun<'a> {
 impl SegmentRun<'_> {
     fn segment(&self, at: usize) -> Segment {
         let line = Line { start: self.vertices[at], end: self.vertices[at + 1] };
-        Segment { line, path_index: self.path_index, index: self.first_segment_index + at }
+        Segment { line, path_index: self.path_index, index_in_path: self.first_segment_index + at }
     }
 
     /// Whether the run of segments is strictly monotone along one axis, in which case it cannot intersect itself.

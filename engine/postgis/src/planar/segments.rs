@@ -20,12 +20,12 @@ pub type CoordKey = (u64, u64);
 pub struct Segment {
     pub line: Line,
     pub path_index: usize,
-    pub index: usize,
+    pub index_in_path: usize,
 }
 
 impl Segment {
-    pub fn position(&self) -> (usize, usize) {
-        (self.path_index, self.index)
+    pub fn path_and_index(&self) -> (usize, usize) {
+        (self.path_index, self.index_in_path)
     }
 }
 
@@ -95,10 +95,10 @@ pub fn point_tree(sites: impl IntoIterator<Item = Coord>) -> RTree<IndexedPoint>
 
 pub fn segments<'a>(paths: impl IntoIterator<Item = &'a LineString>) -> impl Iterator<Item = Segment> {
     paths.into_iter().enumerate().flat_map(|(path_index, vertices)| {
-        interruptible(vertices.lines()).enumerate().map(move |(index, line)| Segment {
+        interruptible(vertices.lines()).enumerate().map(move |(index_in_path, line)| Segment {
             line,
             path_index,
-            index,
+            index_in_path,
         })
     })
 }
@@ -117,10 +117,11 @@ pub fn find_segment_pair<T>(
     for a in segments(paths) {
         interrupts::check()?;
         later.extend(
-            tree.locate_in_envelope_intersecting(a.envelope()).filter(|b| b.position() > a.position()),
+            tree.locate_in_envelope_intersecting(a.envelope())
+                .filter(|b| b.path_and_index() > a.path_and_index()),
         );
         count_steps(later.len());
-        later.sort_by_key(|b| b.position());
+        later.sort_by_key(|b| b.path_and_index());
         if let Some(found) = later.drain(..).find_map(|b| visit(&a, b)) {
             return Ok(Some(found));
         }

@@ -105,7 +105,7 @@ fn douglas_peucker(
     let (mut kept, mut start, mut ends) = (vec![path[0]], 0, vec![(path.len() - 1, 0)]);
     while let Some((end, depth)) = ends.pop() {
         interrupts::check()?;
-        let chord = Segment { line: Line::new(path[start], path[end]), path_index: 0, index: 0 };
+        let chord = Segment { line: Line::new(path[start], path[end]), path_index: 0, index_in_path: 0 };
         let strays = (start + 1..end).map(|index| match geo::Coord::from(path[index]) {
             at if tolerance == 0.0 && geo::Intersects::intersects(&chord.line, &at) => (index, 0.0),
             at => (index, chord.distance_2(&at.into())),
@@ -137,13 +137,16 @@ struct SimplificationState {
 impl SimplificationState {
     fn try_replace_section(&mut self, path_index: usize, section: Range<usize>) -> bool {
         let mut swept = LineString(self.paths[path_index].0[section.start..=section.end].to_vec());
-        let shortcut =
-            Segment { line: Line::new(swept[0], swept[section.len()]), path_index, index: section.start };
+        let shortcut = Segment {
+            line: Line::new(swept[0], swept[section.len()]),
+            path_index,
+            index_in_path: section.start,
+        };
         swept.close();
         let window = bbox_of_coords(&swept).unwrap_or(shortcut.envelope());
         let remains = |other: &&Segment| {
-            !(self.is_segment_replaced[other.path_index][other.index]
-                || (other.path_index == path_index && section.contains(&other.index)))
+            !(self.is_segment_replaced[other.path_index][other.index_in_path]
+                || (other.path_index == path_index && section.contains(&other.index_in_path)))
         };
         let obstructs = |other: &Segment| {
             let ends = [other.line.start, other.line.end];
@@ -158,7 +161,7 @@ impl SimplificationState {
                 count_steps(swept.0.len());
                 coord_pos_relative_to_ring(*at, &swept) == CoordPos::Inside
             };
-            meets || (other.index == 0 && other.path_index != path_index && ends.iter().any(is_swept))
+            meets || (other.index_in_path == 0 && other.path_index != path_index && ends.iter().any(is_swept))
         };
         let originals = self.original_segments.locate_in_envelope_intersecting(window).filter(remains);
         if originals.chain(self.replacement_segments.locate_in_envelope_intersecting(window)).any(obstructs) {

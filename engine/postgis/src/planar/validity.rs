@@ -81,8 +81,9 @@ pub fn are_simple(lines: &[LineString]) -> PgResult<bool> {
     let lines: Vec<LineString> = lines.iter().map(without_repeated_points).collect();
     let ends_at = |segment: &Segment, at: Coord| {
         let line = &lines[segment.path_index];
-        let is_last = segment.index + 2 == line.0.len();
-        !line.is_closed() && ((segment.index == 0 && at == line[0]) || (is_last && at == segment.line.end))
+        let is_last = segment.index_in_path + 2 == line.0.len();
+        !line.is_closed()
+            && ((segment.index_in_path == 0 && at == line[0]) || (is_last && at == segment.line.end))
     };
     let meeting = find_segment_pair(&lines, |a, b| match line_intersection(a.line, b.line)? {
         LineIntersection::SinglePoint { intersection: at, is_proper: false }
@@ -97,15 +98,15 @@ pub fn are_simple(lines: &[LineString]) -> PgResult<bool> {
 
 fn are_adjacent(paths: &[LineString], a: &Segment, later: &Segment) -> bool {
     let path = &paths[a.path_index];
-    let wraps = a.index == 0 && later.index + 2 == path.0.len() && path.is_closed();
-    a.path_index == later.path_index && (a.index + 1 == later.index || wraps)
+    let wraps = a.index_in_path == 0 && later.index_in_path + 2 == path.0.len() && path.is_closed();
+    a.path_index == later.path_index && (a.index_in_path + 1 == later.index_in_path || wraps)
 }
 
 /// Returns the ring's vertices before and after the point `at` on a segment. Returns `None` if `at` is the segment's
 /// end point, because that point is handled with the next segment.
 fn neighbouring_vertices(rings: &[LineString], segment: &Segment, at: Coord) -> Option<[Coord; 2]> {
     let (ring, line) = (&rings[segment.path_index].0, segment.line);
-    let previous = ring[segment.index.checked_sub(1).unwrap_or(ring.len() - 2)];
+    let previous = ring[segment.index_in_path.checked_sub(1).unwrap_or(ring.len() - 2)];
     (at != line.end).then_some([if at == line.start { previous } else { line.start }, line.end])
 }
 

@@ -22,7 +22,7 @@ const DEFAULT_SELECTIVITY: f64 = 1e-4;
 const MIN_SELECTIVITY: f64 = 1e-7;
 /// The maximum number of cells in a spatial histogram. It is limited because a join estimate compares all pairs of
 /// cells.
-const MAX_CELLS: usize = 512;
+const MAX_HISTOGRAM_CELLS: usize = 512;
 const SUMMARY_HEADER_LEN: usize = 6;
 /// The GiST operator classes whose keys start with X and Y.
 const PLANAR_OPERATOR_CLASSES: [&str; 2] = [
@@ -103,7 +103,7 @@ impl CoordinateSpace {
             around = around.union(CoordinateSpace::Plane.extent(value)?.unwrap_or(Extent::EMPTY));
         }
         let (mut numbers, most) =
-            (around.0.as_flattened().to_vec(), extents.len().div_ceil(target.clamp(1, MAX_CELLS)));
+            (around.0.as_flattened().to_vec(), extents.len().div_ceil(target.clamp(1, MAX_HISTOGRAM_CELLS)));
         let mut parts = vec![&mut extents[..]];
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
             if part.len() > most {

@@ -3,7 +3,7 @@
 use super::sphere::{Edge, Vector};
 use super::spheroid::Spheroid;
 use super::surface::check_path;
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use geographiclib_rs::{DirectGeodesic, InverseGeodesic, PolygonArea, Winding};
 use redoubt_error::{PgError, PgResult, code};
@@ -52,7 +52,7 @@ pub fn centroid(of: Geometry, earth: Spheroid) -> PgResult<Geometry> {
                 }
             }
         }
-        _ => return Err(error("a mixed collection has no centroid on the globe")),
+        _ => return Err(postgis_error("a mixed collection has no centroid on the globe")),
     }
     let at = if sum.length() > 0.0 { sum } else { total(&Vec::from_iter(of.shape.coords())) }.to_lon_lat();
     Ok(Geometry::point(of.srid, at.x, at.y))
@@ -65,16 +65,16 @@ pub fn azimuth(from: &Shape, to: &Shape, earth: Spheroid) -> PgResult<Option<f64
             let (degrees, _, _) = earth.geodesic().inverse(from.y, from.x, to.y, to.x);
             Ok((!from.same_xy(*to)).then(|| f64::to_radians(degrees).rem_euclid(TAU)))
         }
-        (Shape::Point(_), Shape::Point(_)) => Err(error("an empty point has no direction")),
-        _ => Err(error("directions are measured only between points")),
+        (Shape::Point(_), Shape::Point(_)) => Err(postgis_error("an empty point has no direction")),
+        _ => Err(postgis_error("directions are measured only between points")),
     }
 }
 
 pub fn project(earth: Spheroid, start: Geometry, meters: f64, azimuth: f64) -> PgResult<Geometry> {
     match start.shape {
-        Shape::Point(None) => Err(error("a course cannot start at an empty point")),
+        Shape::Point(None) => Err(postgis_error("a course cannot start at an empty point")),
         Shape::Point(_) if meters == 0.0 => Ok(start),
-        Shape::Point(_) if meters.abs() > PI * earth.mean_radius() => Err(error(format!(
+        Shape::Point(_) if meters.abs() > PI * earth.mean_radius() => Err(postgis_error(format!(
             "a course can go at most half around the globe, {:.0} m",
             PI * earth.mean_radius()
         ))),
@@ -82,14 +82,14 @@ pub fn project(earth: Spheroid, start: Geometry, meters: f64, azimuth: f64) -> P
             let (y, x) = earth.geodesic().direct(from.y, from.x, azimuth.to_degrees(), meters);
             Ok(Geometry::point(start.srid, x, y))
         }
-        _ => Err(error("a course must start at a point")),
+        _ => Err(postgis_error("a course must start at a point")),
     }
 }
 
 /// Repeatedly halves each edge until no part spans more than `most_radians`.
 pub fn segmentize(most_radians: f64, mut geography: Geometry) -> PgResult<Geometry> {
     if most_radians <= 0.0 || most_radians.is_nan() {
-        return Err(error("the greatest length of a segment must be above 0"));
+        return Err(postgis_error("the greatest length of a segment must be above 0"));
     }
     geography.shape.paths().try_for_each(check_path)?;
     let edge = |ends: &[Coord]| Edge(Vector::from_lon_lat(ends[0]), Vector::from_lon_lat(ends[1]));

@@ -3,7 +3,7 @@
 use super::SHAPE_FUNCTION_COST;
 use super::epsg;
 use super::system::ReferenceSystem;
-use crate::calls::{error, guard};
+use crate::calls::{guard, postgis_error};
 use crate::model::{Geometry, WGS84_SRID};
 use crate::scalar;
 use redoubt_error::PgResult;
@@ -84,7 +84,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
         "_postgis_is_built_in(text, int4) bool",
         scalar!(|authority: &str, code: i32| epsg::find_system(authority, code).is_some()),
     );
-    x.function("_postgis_dump_condition() text", scalar!(|| dump_condition()));
+    x.function("_postgis_dump_condition() text", scalar!(|| user_defined_rows_condition()));
     x.scripts.insert(0, include_str!("spatial_ref_sys.sql"));
 }
 
@@ -130,7 +130,7 @@ pub fn srid_for_authority_code(env: &dyn Env, name: &str, code: i32) -> PgResult
 /// Implements ST_Transform.
 pub fn transform(env: &dyn Env, geometry: Geometry, srid: i32) -> PgResult<Geometry> {
     match srid {
-        0 => Err(error("cannot transform to the unknown system, SRID 0")),
+        0 => Err(postgis_error("cannot transform to the unknown system, SRID 0")),
         _ if srid == geometry.srid => Ok(geometry),
         _ => transform_between(
             env,
@@ -145,7 +145,7 @@ pub fn transform(env: &dyn Env, geometry: Geometry, srid: i32) -> PgResult<Geome
 /// otherwise the row's PROJ string or WKT.
 pub fn system_for_srid(env: &dyn Env, srid: i32) -> PgResult<Rc<ReferenceSystem>> {
     let row = cached_spatial_ref_row(env, srid)?
-        .ok_or_else(|| error(format!("Cannot find SRID ({srid}) in spatial_ref_sys")))?;
+        .ok_or_else(|| postgis_error(format!("Cannot find SRID ({srid}) in spatial_ref_sys")))?;
     let make = || match row
         .authority
         .as_ref()
@@ -161,7 +161,7 @@ pub fn system_for_srid(env: &dyn Env, srid: i32) -> PgResult<Rc<ReferenceSystem>
 
 fn source_system(env: &dyn Env, geometry: &Geometry) -> PgResult<Rc<ReferenceSystem>> {
     if geometry.srid == 0 {
-        Err(error("ST_Transform: Input geometry has unknown (0) SRID"))
+        Err(postgis_error("ST_Transform: Input geometry has unknown (0) SRID"))
     } else {
         system_for_srid(env, geometry.srid)
     }
@@ -208,7 +208,7 @@ fn cached_spatial_ref_row(env: &dyn Env, srid: i32) -> PgResult<Option<Rc<Spatia
 fn query_spatial_ref_sys(env: &dyn Env, column: &str, value: i32) -> PgResult<Vec<Vec<Datum>>> {
     let schema = env
         .extension_schema(crate::EXTENSION.name)?
-        .ok_or_else(|| error("spatial_ref_sys cannot be read here"))?;
+        .ok_or_else(|| postgis_error("spatial_ref_sys cannot be read here"))?;
     // A query must run on behalf of some function. A type's input routine has no calling function, so use one of the
     // extension's.
     let function_oid =
@@ -223,7 +223,7 @@ fn query_spatial_ref_sys(env: &dyn Env, column: &str, value: i32) -> PgResult<Ve
 /// Returns the WHERE clause that selects the rows of `spatial_ref_sys` that are not built in. It calls no
 /// Redoubt-specific functions, because it also runs on real PostGIS when an imported database is replicated back to its
 /// source.
-fn dump_condition() -> String {
+fn user_defined_rows_condition() -> String {
     let codes = Vec::from_iter(epsg::SYSTEMS_BY_SRID.keys().copied());
     let bounds = Vec::from_iter(
         codes.chunk_by(|a, b| a + 1 == *b).map(|run| format!("{},{}", run[0], run[run.len() - 1] + 1)),
@@ -236,7 +236,7 @@ fn dump_condition() -> String {
 }
 
 fn built_in_systems(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = ctx.result_desc.ok_or_else(|| error("this function can be called only in FROM"))?;
+    let desc = ctx.result_desc.ok_or_else(|| postgis_error("this function can be called only in FROM"))?;
     build_rows(epsg::spatial_ref_sys_rows().into_iter().map(|(srid, authority, code, wkt, proj)| {
         build_record(
             ctx.result_type,

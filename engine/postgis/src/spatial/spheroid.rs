@@ -2,7 +2,7 @@
 //! both little-endian, followed by a name.
 
 use super::sphere::{Edge, Vector};
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::{Coord, WGS84_SRID};
 use geographiclib_rs::{Geodesic, InverseGeodesic};
 use redoubt_error::{PgError, PgResult};
@@ -46,7 +46,7 @@ impl Spheroid {
         system
             .is_geographic()
             .then(|| system.spheroid())
-            .ok_or_else(|| error("Only lon/lat coordinate systems are supported in geography."))
+            .ok_or_else(|| postgis_error("Only lon/lat coordinate systems are supported in geography."))
     }
 
     pub fn sphere(radius_meters: f64) -> Spheroid {
@@ -114,7 +114,7 @@ fn input(text: &str, _: i32, _: &dyn Env) -> PgResult<Datum> {
             rest.split([',', ']', ')']).map(|number| number.trim().parse().ok().map(f64::to_le_bytes));
         Some([&numbers.next()??, &numbers.next()??, name.as_bytes()].concat())
     };
-    let invalid = || error("a spheroid is written as SPHEROID[\"name\",radius,inverse flattening]");
+    let invalid = || postgis_error("a spheroid is written as SPHEROID[\"name\",radius,inverse flattening]");
     Datum::extension(&parse().ok_or_else(invalid)?, &[])
 }
 

@@ -46,7 +46,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     x.functions.rotate_right(1);
     for function in &mut x.functions {
         if !implied_conditions(&function.symbol(&crate::EXTENSION)).is_empty() {
-            function.support(SUPPORT_FUNCTION_NAME).cost(super::SHAPE_FUNCTION_COST);
+            function.with_support_function(SUPPORT_FUNCTION_NAME).cost(super::SHAPE_FUNCTION_COST);
         }
     }
 }

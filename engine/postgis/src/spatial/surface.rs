@@ -2,7 +2,7 @@
 
 use super::extent::{axis_ranges, interval_gap, partition_at_median};
 use super::sphere::{AXIS_POINTS, Edge, Ring, TOLERANCE_RADIANS, Vector, edges};
-use crate::calls::{count_steps, error, interruptible};
+use crate::calls::{count_steps, interruptible, postgis_error};
 use crate::model::{Coord, Shape};
 use crate::stored::StoredGeometry;
 use redoubt_error::{PgError, PgResult};
@@ -231,14 +231,14 @@ impl EdgeTreeNode {
 /// Returns an error if a path is not well defined: it has a non-finite coordinate, or an edge between antipodal points.
 pub fn check_path(path: &[Coord]) -> PgResult<()> {
     if path.iter().any(|at| !(at.x + at.y).is_finite()) {
-        return Err(error("a longitude or latitude is infinite or NaN"));
+        return Err(postgis_error("a longitude or latitude is infinite or NaN"));
     }
     let is_antipodal = |ends: &[Coord]| {
         (ends[0].y + ends[1].y).abs() < 1e-9
             && Edge(Vector::from_lon_lat(ends[0]), Vector::from_lon_lat(ends[1])).is_antipodal()
     };
     if path.windows(2).any(is_antipodal) {
-        Err(error("an edge joins two antipodes, so its course is not defined"))
+        Err(postgis_error("an edge joins two antipodes, so its course is not defined"))
     } else {
         Ok(())
     }

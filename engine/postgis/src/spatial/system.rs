@@ -5,7 +5,7 @@
 
 use super::epsg::{self, BuiltInSystem, DatumShift, ELLIPSOIDAL_HEIGHT_NAME};
 use super::spheroid::Spheroid;
-use crate::calls::{error, notice};
+use crate::calls::{notice, postgis_error};
 use crate::model::{Coord, Geometry};
 use proj4rs::Proj;
 use proj4rs::errors::Error;
@@ -96,7 +96,9 @@ impl ReferenceSystem {
                 ("nadgrids", "@null" | "null") => (given, word) = (Some(everywhere("")), ""),
                 ("nadgrids" | "towgs84", _) => (given, word) = (Some(everywhere(&format!("+{bare}"))), ""),
                 ("lon_wrap", degrees) => {
-                    wrap = Some(degrees.parse::<f64>().map_err(|_| error("invalid lon_wrap"))?.to_radians())
+                    wrap = Some(
+                        degrees.parse::<f64>().map_err(|_| postgis_error("invalid lon_wrap"))?.to_radians(),
+                    )
                 }
                 (key, _) if UNSUPPORTED_PARAMETERS.contains(&key) => {
                     return Err(PgError::unsupported(format!("the PROJ parameter {word}")));
@@ -248,7 +250,7 @@ fn parse_proj_string(text: &str) -> PgResult<Proj> {
     Proj::from_proj_string(text).map_err(|cause| match cause {
         Error::ProjectionNotFound => PgError::unsupported(format!("the projection of \"{text}\"")),
         Error::NadGridNotAvailable => PgError::unsupported(format!("the grid of \"{text}\"")),
-        _ => error(format!("could not parse proj string '{text}'")).detail(cause.to_string()),
+        _ => postgis_error(format!("could not parse proj string '{text}'")).detail(cause.to_string()),
     })
 }
 
@@ -256,8 +258,8 @@ fn proj_transform(from: &Proj, to: &Proj, mut at: Position) -> PgResult<Position
     match proj4rs::transform::transform(from, to, &mut at) {
         Ok(()) if (at.0 + at.1).is_finite() => Ok(at),
         Ok(()) | Err(Error::CoordinateOutOfRange | Error::LatitudeOutOfRange) => {
-            Err(error("a position is outside the range of its reference system"))
+            Err(postgis_error("a position is outside the range of its reference system"))
         }
-        Err(cause) => Err(error(format!("could not transform a position: {cause}"))),
+        Err(cause) => Err(postgis_error(format!("could not transform a position: {cause}"))),
     }
 }

@@ -1,7 +1,7 @@
 //! The types `box2d` and `box3d`, and the bounding box functions.
 
 use crate::boxes::{Bounds, BoxValue};
-use crate::calls::{argument, declare_aggregate, error, guard};
+use crate::calls::{argument, declare_aggregate, guard, postgis_error};
 use crate::formats::number::{DEFAULT_DECIMALS, push_numbers, write_separated};
 use crate::formats::wkt::strip_keyword;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
@@ -16,9 +16,9 @@ static BOX2D: ExtensionType = ExtensionType {
     name: "box2d",
     io: TypeIo {
         input: |text, _, _| {
-            parse(text, "BOX(", Dims::XY).ok_or_else(|| error(INVALID_BOX2D_MESSAGE)).into_datum()
+            parse(text, "BOX(", Dims::XY).ok_or_else(|| postgis_error(INVALID_BOX2D_MESSAGE)).into_datum()
         },
-        output: |value, _, out| print(value, "BOX(", Dims::XY, out),
+        output: |value, _, out| format_box(value, "BOX(", Dims::XY, out),
         recv: |_, _, _| Err(no_binary_format_error("input", "box2d")),
         send: |_, _, _| Err(no_binary_format_error("output", "box2d")),
     },
@@ -31,15 +31,15 @@ static BOX3D: ExtensionType = ExtensionType {
     io: TypeIo {
         input: |text, _, _| {
             if !text.starts_with("BOX3D(") {
-                return Err(error(INVALID_BOX3D_MESSAGE));
+                return Err(postgis_error(INVALID_BOX3D_MESSAGE));
             }
             [Dims::XYZ, Dims::XY]
                 .into_iter()
                 .find_map(|dims| parse(text, "BOX3D(", dims))
-                .ok_or_else(|| error(INVALID_BOX3D_MESSAGE))
+                .ok_or_else(|| postgis_error(INVALID_BOX3D_MESSAGE))
                 .into_datum()
         },
-        output: |value, _, out| print(value, "BOX3D(", Dims::XYZ, out),
+        output: |value, _, out| format_box(value, "BOX3D(", Dims::XYZ, out),
         recv: |_, _, _| Err(no_binary_format_error("input", "box3d")),
         send: |_, _, _| Err(no_binary_format_error("output", "box3d")),
     },
@@ -247,12 +247,12 @@ fn normalize_corners(Bounds { min, max }: Bounds) -> Bounds {
 fn box_from_points(a: StoredGeometry<'_>, b: StoredGeometry<'_>, function: &str) -> PgResult<Bounds> {
     a.check_same_srid(&b, function)?;
     if a.kind != Kind::Point || b.kind != Kind::Point {
-        return Err(error("the corners of a box must be points"));
+        return Err(postgis_error("the corners of a box must be points"));
     }
     a.point()
         .zip(b.point())
         .map(|(min, max)| Bounds { min, max })
-        .ok_or_else(|| error("a corner of a box is empty"))
+        .ok_or_else(|| postgis_error("a corner of a box is empty"))
 }
 
 fn to_postgres_box(bounds: Bounds) -> Datum {
@@ -273,7 +273,7 @@ fn parse(text: &str, opening: &str, dims: Dims) -> Option<BoxValue> {
     })
 }
 
-fn print(value: &Datum, opening: &str, dims: Dims, out: &mut Vec<u8>) -> PgResult<()> {
+fn format_box(value: &Datum, opening: &str, dims: Dims, out: &mut Vec<u8>) -> PgResult<()> {
     let (Bounds { min, max }, mut text) = (BoxValue::from_datum(value)?.bounds, opening.to_owned());
     write_separated(&mut text, [min, max], ",", |text, corner| {
         push_numbers(text, corner.ordinates(dims), " ", DEFAULT_DECIMALS)

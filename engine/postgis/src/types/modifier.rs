@@ -22,7 +22,7 @@ pub(super) fn define_objects(x: &mut ExtensionDefinition) {
         scalar!(ctx, |words: &ArrayValue| parse(words, ctx.env, geographic_srid)),
     );
     for name in ["geometry", "geography"] {
-        x.function(&format!("{name}_typmod_out(int4) cstring"), scalar!(|typmod: i32| print(typmod)));
+        x.function(&format!("{name}_typmod_out(int4) cstring"), scalar!(|typmod: i32| format_typmod(typmod)));
         x.function(
             &format!("{name}({name}, int4, bool) {name}"),
             scalar!(|g: &Datum, typmod: i32| enforce_typmod(g.clone(), typmod)),
@@ -125,7 +125,7 @@ fn parse(words: &ArrayValue, env: &dyn Env, checked: fn(i32, &dyn Env) -> PgResu
     Ok(srid << 8 | kind.map_or(0, |kind| kind as i32) << 2 | i32::from(dims.flags()))
 }
 
-fn print(typmod: i32) -> String {
+fn format_typmod(typmod: i32) -> String {
     match TypeModifier::from_typmod(typmod) {
         _ if typmod <= 0 => String::new(),
         plain @ TypeModifier { srid: 0, .. } => format!("({})", plain.name()),

@@ -2,7 +2,7 @@
 //! variables, and is reused across calls. A compiled expression that runs no user code and reads no table is called
 //! self-contained. One check validates all of those at once; see the README.
 
-use super::expression::{PlannedVariableType, Value};
+use super::expression::{PlannedVariableType, TypedValue};
 use super::machine::Machine;
 use super::program::{CompiledFunction, Slot};
 use redoubt_analyze::properties::FunctionEffect;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 const MAX_IDLE_ACTIVATIONS: usize = 32;
 /// The generation number of a compiled expression that must be validated individually before each run. Other
 /// expressions are validated together, and share a generation number greater than this value.
-const NO_GENERATION: u64 = 0;
+const INDIVIDUAL_CHECK_GENERATION: u64 = 0;
 /// The value of `Machine::verified_generation` while the catalogs, search path, user or settings may have changed since
 /// the function's compiled expressions were last validated.
 pub(super) const UNVERIFIED_GENERATION: u64 = u64::MAX;
@@ -64,7 +64,7 @@ struct EnvironmentSnapshot {
     catalog_state: CatalogState,
     search_path: Arc<[String]>,
     user: Oid,
-    formats: Arc<Settings>,
+    format_settings: Arc<Settings>,
 }
 
 impl EnvironmentSnapshot {
@@ -72,8 +72,13 @@ impl EnvironmentSnapshot {
     /// changed the catalogs since the environment's scope was created.
     fn capture(env: &StatementEnv<'_>) -> Option<EnvironmentSnapshot> {
         let (catalog_state, settings) = (env.catalog.state()?, env.tx.settings);
-        let (search_path, formats) = (settings.search_path(), settings.formats());
-        Some(EnvironmentSnapshot { catalog_state, search_path, user: env.session_info.user_oid(), formats })
+        let (search_path, format_settings) = (settings.search_path(), settings.formats());
+        Some(EnvironmentSnapshot {
+            catalog_state,
+            search_path,
+            user: env.session_info.user_oid(),
+            format_settings,
+        })
     }
 
     fn matches(&self, env: &StatementEnv<'_>) -> bool {
@@ -81,7 +86,7 @@ impl EnvironmentSnapshot {
         let search_path = settings.search_path();
         env.catalog.state() == Some(self.catalog_state)
             && self.user == env.session_info.user_oid()
-            && Arc::ptr_eq(&self.formats, settings.formats())
+            && Arc::ptr_eq(&self.format_settings, settings.formats())
             && (Arc::ptr_eq(&self.search_path, search_path) || self.search_path == *search_path)
     }
 }
@@ -142,7 +147,7 @@ impl Machine<'_> {
             {
                 Ok(true)
             }
-            Some(linked) if linked.generation != NO_GENERATION => self.reverify_program(number),
+            Some(linked) if linked.generation != INDIVIDUAL_CHECK_GENERATION => self.reverify_program(number),
             _ => Ok(false),
         }
     }
@@ -191,15 +196,15 @@ impl Machine<'_> {
     }
 
     /// Runs a compiled expression that has been validated in `scope`.
-    pub fn run_linked_program(&mut self, number: usize, scope: &StatementScope<'_>) -> PgResult<Value> {
+    pub fn run_linked_program(&mut self, number: usize, scope: &StatementScope<'_>) -> PgResult<TypedValue> {
         let linked = self.activation.linked_program(number);
         let output = (run_in_scope(&mut linked.program, &mut self.values, scope)?, linked.ty);
         Ok(self.take_output(output))
     }
 
     #[inline]
-    pub fn take_output(&mut self, (slot, ty): (Slot, ColumnType)) -> Value {
-        Value { datum: std::mem::replace(&mut self.values[slot], Datum::Null), ty }
+    pub fn take_output(&mut self, (slot, ty): (Slot, ColumnType)) -> TypedValue {
+        TypedValue { datum: std::mem::replace(&mut self.values[slot], Datum::Null), ty }
     }
 
     /// Returns the storage for those inputs of a compiled expression that are not PL/pgSQL variables.
@@ -229,7 +234,7 @@ impl Machine<'_> {
                 program,
                 ty,
                 variable_types: Vec::new(),
-                generation: NO_GENERATION,
+                generation: INDIVIDUAL_CHECK_GENERATION,
             }));
         }
     }

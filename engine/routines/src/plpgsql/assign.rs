@@ -1,7 +1,7 @@
 //! Assignment to variables and to their fields and elements (PostgreSQL's `exec_assign_value` and `exec_move_row`).
 
 use super::cast::{UNKNOWN_TYPE, column_type, not_a_row_error};
-use super::expression::{Columns, Value};
+use super::expression::{Columns, TypedValue};
 use super::extra_checks::{extra_check_severity, report_violation};
 use super::machine::Machine;
 use super::program::{Slot, Target, TargetStep, VariableType};
@@ -20,13 +20,13 @@ enum ResolvedStep {
     Field(Arc<str>),
     Element(Vec<i32>),
     /// The subscripts of a `jsonb` or `hstore` value.
-    Keys(Vec<Value>),
+    Keys(Vec<TypedValue>),
     Slice(Vec<(Option<i32>, Option<i32>)>),
 }
 
 impl Machine<'_> {
     /// Assigns a value to a target, which is a variable or a part of one.
-    pub fn assign(&mut self, target: &Target, value: Value) -> PgResult<()> {
+    pub fn assign(&mut self, target: &Target, value: TypedValue) -> PgResult<()> {
         if target.path.is_empty() {
             return self.set_variable(target.slot, value);
         }
@@ -79,7 +79,7 @@ impl Machine<'_> {
 
     /// Assigns a value to a whole variable, casting it if necessary.
     #[inline]
-    pub fn set_variable(&mut self, slot: Slot, value: Value) -> PgResult<()> {
+    pub fn set_variable(&mut self, slot: Slot, value: TypedValue) -> PgResult<()> {
         if let VariableType::Scalar(ty) = &self.function.variables[slot].ty
             && (ty.type_oid, ty.typmod) == (value.ty.type_oid, -1)
             && !value.datum.is_null()
@@ -91,7 +91,7 @@ impl Machine<'_> {
         self.set_variable_with_cast(slot, value)
     }
 
-    fn set_variable_with_cast(&mut self, slot: Slot, value: Value) -> PgResult<()> {
+    fn set_variable_with_cast(&mut self, slot: Slot, value: TypedValue) -> PgResult<()> {
         let function = self.function;
         let variable = &function.variables[slot];
         let new = match &variable.ty {
@@ -122,7 +122,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    fn text_subscript(&mut self, ty: ColumnType) -> PgResult<Option<TextSubscript>> {
+    fn subscript_handler(&mut self, ty: ColumnType) -> PgResult<Option<TextSubscript>> {
         if is_built_in(ty.type_oid) {
             return Ok(None);
         }
@@ -154,18 +154,19 @@ impl Machine<'_> {
         &mut self,
         old: &Datum,
         ty: ColumnType,
-        keys: &[Value],
-        value: Value,
+        keys: &[TypedValue],
+        value: TypedValue,
     ) -> PgResult<Datum> {
-        let mut cast = |value: &Value, target| self.cast(value.datum.clone(), value.ty, (target, -1));
+        let mut cast = |value: &TypedValue, target| self.cast(value.datum.clone(), value.ty, (target, -1));
         let new = cast(&value, if ty.type_oid == types::JSONB { types::JSONB } else { types::TEXT })?;
-        let is_index =
-            |key: &Value| ty.type_oid == types::JSONB && matches!(key.datum, Datum::Int2(_) | Datum::Int4(_));
+        let is_index = |key: &TypedValue| {
+            ty.type_oid == types::JSONB && matches!(key.datum, Datum::Int2(_) | Datum::Int4(_))
+        };
         let keys: Vec<Datum> = keys
             .iter()
             .map(|key| cast(key, if is_index(key) { types::INT4 } else { types::TEXT }))
             .collect::<PgResult<_>>()?;
-        match (self.text_subscript(ty)?, &keys[..]) {
+        match (self.subscript_handler(ty)?, &keys[..]) {
             (None, _) => redoubt_exec::store_in_jsonb(old, keys.iter(), &new),
             (Some(subscript), [key]) => (subscript.assign)(old, key, &new),
             (Some(_), _) => {
@@ -185,7 +186,7 @@ impl Machine<'_> {
                 continue;
             };
             if let Some(ty) = self.type_at_path(slot, &places)
-                && (ty.type_oid == types::JSONB || self.text_subscript(ty)?.is_some())
+                && (ty.type_oid == types::JSONB || self.subscript_handler(ty)?.is_some())
             {
                 let keys = std::iter::once(step).chain(steps).map(|step| match step {
                     TargetStep::Subscript { slice: false, upper: Some(key), .. } => self.evaluate(key),
@@ -235,7 +236,7 @@ impl Machine<'_> {
         old: Datum,
         ty: ColumnType,
         places: &[ResolvedStep],
-        value: Value,
+        value: TypedValue,
         name: &str,
     ) -> Result<Datum, (PgError, Datum)> {
         let Some((place, rest)) = places.split_first() else {
@@ -280,7 +281,7 @@ impl Machine<'_> {
         ty: ColumnType,
         field: &str,
         rest: &[ResolvedStep],
-        value: Value,
+        value: TypedValue,
         name: &str,
     ) -> Result<Datum, (PgError, Datum)> {
         let mut record = match old {
@@ -360,7 +361,7 @@ impl Machine<'_> {
         ty: ColumnType,
         place: &ResolvedStep,
         rest: &[ResolvedStep],
-        value: Value,
+        value: TypedValue,
         name: &str,
     ) -> PgResult<Datum> {
         let scope = self.cached_scope()?;
@@ -423,7 +424,7 @@ impl Machine<'_> {
         old: Datum,
         ty: ColumnType,
         subscript: i32,
-        value: Value,
+        value: TypedValue,
     ) -> Result<Datum, (PgError, Datum)> {
         let Datum::Array(mut array) = old else { unreachable!("the caller has looked") };
         let part = match self.cast(value.datum, value.ty, (array.elem_type, ty.typmod)) {
@@ -461,8 +462,10 @@ impl Machine<'_> {
         }
         for (at, target) in targets.iter().enumerate() {
             let value = match (row.and_then(|row| row.get(at)), columns.get(at)) {
-                (Some(datum), Some((_, ty))) if !datum.is_null() => Value { datum: datum.clone(), ty: *ty },
-                _ => Value { datum: Datum::Null, ty: UNKNOWN_TYPE },
+                (Some(datum), Some((_, ty))) if !datum.is_null() => {
+                    TypedValue { datum: datum.clone(), ty: *ty }
+                }
+                _ => TypedValue { datum: Datum::Null, ty: UNKNOWN_TYPE },
             };
             self.assign(target, value)?;
         }
@@ -482,7 +485,7 @@ impl Machine<'_> {
             (row, &columns[..], &wanted)
             && (ty.type_oid == *type_oid || !self.first_field_accepts_row(desc)?)
         {
-            return self.set_variable(slot, Value { datum: record.clone(), ty: *ty });
+            return self.set_variable(slot, TypedValue { datum: record.clone(), ty: *ty });
         }
         // All rows of a query share one tuple descriptor.
         let descs = &mut self.activation.row_descs;
@@ -506,7 +509,7 @@ impl Machine<'_> {
             Some(_) => self.cast_row(&record, type_oid, &desc)?,
             None => super::returns::null_row(type_oid, &desc),
         };
-        self.set_variable(slot, Value { datum, ty: ColumnType { type_oid, ..UNKNOWN_TYPE } })
+        self.set_variable(slot, TypedValue { datum, ty: ColumnType { type_oid, ..UNKNOWN_TYPE } })
     }
 
     fn first_field_accepts_row(&mut self, desc: &TupleDesc) -> PgResult<bool> {

@@ -15,7 +15,7 @@ use redoubt_analyze::{AnalyzeContext, NameConflict, Params, output_parameter_typ
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
-use redoubt_sql::plpgsql::distinct_names;
+use redoubt_sql::plpgsql::distinct_identifiers;
 use redoubt_sql::plpgsql::tree::{Body, BodyOption, Fragment, VariableConflict};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
@@ -92,7 +92,7 @@ struct Compiler<'a> {
 /// # Errors
 /// The same errors as in PostgreSQL, with positions relative to the body.
 pub(super) fn compile(scope: &StatementScope<'_>, source: &CompileInput<'_>) -> PgResult<CompiledFunction> {
-    scope.tx.load_plpgsql();
+    scope.tx.record_plpgsql_use();
     let line = Cell::new(1);
     let has_escapes = crate::routine::uses_backslash_escapes(scope.tx, source.proc_row.map(|row| &**row));
     let (written, text) = OriginalBody::rewrite(source.text, has_escapes)?;
@@ -161,7 +161,7 @@ fn compile_body(
         VariableType::Record | VariableType::CaseValue => None,
     });
     let row_types = scope.contained_row_types(declared.collect())?;
-    let words = trigger_row_slots.map(|_| distinct_names(source.text)).unwrap_or_default();
+    let words = trigger_row_slots.map(|_| distinct_identifiers(source.text)).unwrap_or_default();
     let is_named = |at: &usize| words.iter().any(|word| word == TRIGGER_VARIABLES[*at].0);
     Ok(CompiledFunction {
         signature: source.signature.clone(),
@@ -346,7 +346,7 @@ impl Compiler<'_> {
 
     /// Compiles an SQL expression or statement, and collects the variables that it may refer to.
     fn compile_expression(&self, fragment: &Fragment, form: FragmentKind) -> PgResult<Expression> {
-        let mentioned = distinct_names(&fragment.text);
+        let mentioned = distinct_identifiers(&fragment.text);
         let mut inputs: Vec<InputVariable> = Vec::new();
         let by_number = mentioned.iter().any(|word| word.starts_with('$'));
         if by_number {

@@ -1,7 +1,7 @@
 //! Cursors in PL/pgSQL. They belong to the session and may outlive the call. A variable of type `refcursor` contains a
 //! cursor's name.
 
-use super::expression::{Columns, Expression, Value};
+use super::expression::{Columns, Expression, TypedValue};
 use super::machine::Machine;
 use super::program::*;
 use super::query::TEXT_TYPE;
@@ -42,7 +42,7 @@ impl Machine<'_> {
         let counter = &self.caller.routines.unnamed_portal_count;
         counter.set(counter.get() + 1);
         let name = format!("<unnamed portal {}>", counter.get());
-        self.set_variable(slot, Value { datum: Datum::text(name.as_str()), ty: TEXT_TYPE })?;
+        self.set_variable(slot, TypedValue { datum: Datum::text(name.as_str()), ty: TEXT_TYPE })?;
         Ok(name)
     }
 
@@ -187,9 +187,9 @@ impl Machine<'_> {
         let had_name = !self.values[cursor].is_null();
         self.open_bound_cursor(cursor, arguments)?;
         let name = self.cursor_name(cursor)?;
-        self.caller.routines.loop_cursors.borrow_mut().push(name.clone());
+        self.caller.routines.loop_cursor_names.borrow_mut().push(name.clone());
         let ended = self.iterate_cursor(&name, target, body);
-        self.caller.routines.loop_cursors.borrow_mut().pop();
+        self.caller.routines.loop_cursor_names.borrow_mut().pop();
         // Close the cursor even after an error, because a transaction abort would not close it if it has become
         // holdable.
         let closed = self.caller.host.close_cursor(&name);

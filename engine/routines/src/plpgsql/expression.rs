@@ -113,7 +113,7 @@ impl PlannedVariableType {
 }
 
 /// A value together with its type.
-pub(super) struct Value {
+pub(super) struct TypedValue {
     pub datum: Datum,
     pub ty: ColumnType,
 }
@@ -144,7 +144,7 @@ impl Expression {
             }
         };
         // Only the parse trees of queries are needed for analysis; a utility statement is executed as written.
-        let (identifiers, cached_plan) = (redoubt_sql::plpgsql::distinct_names(text), Arc::default());
+        let (identifiers, cached_plan) = (redoubt_sql::plpgsql::distinct_identifiers(text), Arc::default());
         Ok(Expression {
             origin: SqlFragment { text: text.into(), kind },
             program_index,

@@ -11,7 +11,7 @@ use super::query::{RowStream, cannot_open_cursor_error};
 use super::run::Flow;
 use redoubt_analyze::properties::FunctionEffect;
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::Datum;
 use redoubt_plan::Plan;
 use redoubt_statement::scope::StatementScope;
@@ -19,8 +19,8 @@ use redoubt_txn::CommandId;
 use redoubt_version::Leniency;
 use std::collections::VecDeque;
 
-const FIRST_BATCH_ROWS: usize = 10;
-const LATER_BATCH_ROWS: usize = 50;
+const FIRST_PREFETCH_ROWS: usize = 10;
+const LATER_PREFETCH_ROWS: usize = 50;
 /// The maximum size of a batch of rows that a FOR loop prefetches. It keeps a loop over large values within the memory
 /// limit.
 const MAX_BATCH_BYTES: usize = 16 << 20;
@@ -76,7 +76,7 @@ impl PrefetchedRows {
             || machine.caller.tx.rejects_leniency(Leniency::UnreachedLoopErrors);
         Ok(is_needed.then(|| PrefetchedRows {
             rows: VecDeque::new(),
-            next_batch_size: FIRST_BATCH_ROWS,
+            next_batch_size: FIRST_PREFETCH_ROWS,
             has_side_effects: has_effects,
             is_at_end: false,
             deferred_error: None,
@@ -94,7 +94,7 @@ impl PrefetchedRows {
     }
 
     fn fetch_batch(&mut self, machine: &Machine<'_>, source: &mut LoopSource<'_>) -> PgResult<()> {
-        let size = std::mem::replace(&mut self.next_batch_size, LATER_BATCH_ROWS);
+        let size = std::mem::replace(&mut self.next_batch_size, LATER_PREFETCH_ROWS);
         let mut bytes = 0;
         while self.rows.len() < size && bytes < MAX_BATCH_BYTES && !self.is_at_end {
             let before = self.next_unused_command_id(machine)?;

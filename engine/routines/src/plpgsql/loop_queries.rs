@@ -47,7 +47,7 @@ struct RunningLoopQuery {
     called_functions: Vec<(Oid, Oid)>,
     /// Two nesting depths at the start of the loop: the depth of code that runs as an object's owner, and the
     /// subtransaction depth.
-    nesting_at_start: (u32, usize),
+    nesting_depths_at_start: (u32, usize),
 }
 
 /// A FOR loop's handle to its entry in `LoopQueries`. Dropping the handle removes the entry.
@@ -70,7 +70,7 @@ impl<'s> LoopQueryHandle<'s> {
             origin,
             meter,
             called_functions: Vec::new(),
-            nesting_at_start: current_nesting(caller.tx),
+            nesting_depths_at_start: current_nesting(caller.tx),
         };
         let mut entries = caller.routines.loop_queries.0.borrow_mut();
         entries.push(LoopQueryState::Running(Box::new(query)));
@@ -137,7 +137,7 @@ impl Caller<'_> {
         }
         let now = current_nesting(self.tx);
         self.materialize_matching(|query| {
-            Ok(query.nesting_at_start == now
+            Ok(query.nesting_depths_at_start == now
                 && !query.statement.changes_rows()
                 && !query.statement.is_aborted())
         })

@@ -2,7 +2,7 @@
 
 use super::activation::{Activation, UNVERIFIED_GENERATION};
 use super::expression::FragmentKind;
-use super::expression::{Columns, Expression, SqlFragment, Value};
+use super::expression::{Columns, Expression, SqlFragment, TypedValue};
 use super::program::{CompiledFunction, Slot, VariableType};
 use crate::caller::Caller;
 use redoubt_analyze::query::{ColumnType, CommandType};
@@ -76,7 +76,7 @@ pub(super) struct Machine<'s> {
     /// The result rows of a set-returning function, once it has returned any.
     pub result_rows: Option<Box<StoreWriter>>,
     /// The value of the RETURN statement.
-    pub return_value: Option<Value>,
+    pub return_value: Option<TypedValue>,
     /// If the returned expression is a row constructor, a bit mask of its fields that are untyped literals. These
     /// fields have become `text`, but error messages report them as untyped literals.
     pub return_untyped_field_mask: u64,
@@ -178,7 +178,7 @@ impl<'s> Machine<'s> {
         known.map_or(ColumnType { type_oid: types::TEXT, typmod: -1, collation: 0 }, |(_, ty)| *ty)
     }
 
-    pub fn set_case_value(&mut self, slot: Slot, value: Value) {
+    pub fn set_case_value(&mut self, slot: Slot, value: TypedValue) {
         self.case_value_types.retain(|(tested, _)| *tested != slot);
         self.case_value_types.push((slot, value.ty));
         self.values[slot] = value.datum;
@@ -255,7 +255,7 @@ impl<'s> Machine<'s> {
     }
 
     /// Evaluates an expression.
-    pub fn evaluate(&mut self, expression: &Expression) -> PgResult<Value> {
+    pub fn evaluate(&mut self, expression: &Expression) -> PgResult<TypedValue> {
         if !self.is_program_verified(expression.program_index)? {
             return self.evaluate_unverified(expression);
         }
@@ -267,7 +267,7 @@ impl<'s> Machine<'s> {
 
     /// Evaluates an expression by the slow path, because it has no compiled program that is known to be valid.
     #[inline(never)]
-    pub fn evaluate_unverified(&mut self, expression: &Expression) -> PgResult<Value> {
+    pub fn evaluate_unverified(&mut self, expression: &Expression) -> PgResult<TypedValue> {
         if let Some(value) = expression.evaluate_if_simple(self)? {
             return Ok(value);
         }
@@ -287,7 +287,7 @@ impl<'s> Machine<'s> {
             }
         }
         rows.finish(self)?;
-        Ok(Value { datum, ty })
+        Ok(TypedValue { datum, ty })
     }
 
     /// Starts running a query.
@@ -305,7 +305,7 @@ impl<'s> Machine<'s> {
     }
 
     /// Checks that the function may run the command `tag`, which only VOLATILE functions may do.
-    pub fn check_volatile(&self, tag: &str) -> PgResult<()> {
+    pub fn require_volatile(&self, tag: &str) -> PgResult<()> {
         if self.caller_snapshot.is_none() {
             return Ok(());
         }
@@ -338,7 +338,7 @@ impl<'s> Machine<'s> {
                 CommandType::Delete => "DELETE",
                 CommandType::Merge => "MERGE",
             };
-            self.check_volatile(tag).map_err(|error| origin.annotate_error(error))?;
+            self.require_volatile(tag).map_err(|error| origin.annotate_error(error))?;
         }
         let scope = self.cached_scope()?;
         let meter = NestedUsageMeter::new(self.caller.tx, Some(&plan));
@@ -389,7 +389,7 @@ impl RunningQuery<'_> {
     pub fn begin_loop(&mut self, machine: &Machine<'_>) -> PgResult<()> {
         self.is_read_by_loop = true;
         machine.set_frame_statement(None);
-        let completed = self.meter.measure(|| self.statement.complete_changes(&self.scope));
+        let completed = self.meter.measure(|| self.statement.run_changes_to_completion(&self.scope));
         completed.map_err(|error| self.annotate_error(error))
     }
 

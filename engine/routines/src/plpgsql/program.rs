@@ -113,11 +113,11 @@ pub(super) struct Block {
     /// The variables to initialize each time the block is entered, as (variable slot, source line, default expression).
     pub initializers: Vec<(Slot, u32, Option<Expression>)>,
     pub body: Vec<Statement>,
-    pub handlers: Option<Handlers>,
+    pub handlers: Option<ExceptionSection>,
 }
 
 /// The EXCEPTION section of a block.
-pub(super) struct Handlers {
+pub(super) struct ExceptionSection {
     /// The slots of the variables `sqlstate` and `sqlerrm`.
     pub sqlstate: Slot,
     pub sqlerrm: Slot,
@@ -226,7 +226,7 @@ pub(super) enum StatementOp {
     },
     Foreach {
         target: Vec<Target>,
-        slice: i32,
+        slice_dimensions: i32,
         array: Expression,
         body: Loop,
     },
@@ -251,7 +251,7 @@ pub(super) enum StatementOp {
         into: Option<IntoClause>,
     },
     GetDiagnostics {
-        stacked: bool,
+        is_stacked: bool,
         items: Vec<(Target, DiagnosticsItem)>,
     },
     OpenBound {
@@ -271,7 +271,7 @@ pub(super) enum StatementOp {
     },
     Close(Slot),
     EndTransaction {
-        commit: bool,
+        is_commit: bool,
         chain: bool,
     },
     Null,
@@ -335,7 +335,7 @@ impl StatementOp {
             StatementOp::Sql { query, .. } if query.is_do() => "DO",
             StatementOp::Sql { .. } => "SQL statement",
             StatementOp::Execute { .. } => "EXECUTE",
-            StatementOp::GetDiagnostics { stacked: true, .. } => "GET STACKED DIAGNOSTICS",
+            StatementOp::GetDiagnostics { is_stacked: true, .. } => "GET STACKED DIAGNOSTICS",
             StatementOp::GetDiagnostics { .. } => "GET DIAGNOSTICS",
             StatementOp::OpenBound { .. } | StatementOp::OpenUnbound { .. } => "OPEN",
             StatementOp::Fetch { is_move, .. } => {
@@ -346,8 +346,8 @@ impl StatementOp {
                 }
             }
             StatementOp::Close(_) => "CLOSE",
-            StatementOp::EndTransaction { commit, .. } => {
-                if *commit {
+            StatementOp::EndTransaction { is_commit, .. } => {
+                if *is_commit {
                     "COMMIT"
                 } else {
                     "ROLLBACK"

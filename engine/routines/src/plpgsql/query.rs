@@ -1,6 +1,6 @@
 //! Executes SQL statements from PL/pgSQL: planned statements, utility statements, and dynamic SQL.
 
-use super::expression::{Columns, Expression, FragmentKind, SqlFragment, Value};
+use super::expression::{Columns, Expression, FragmentKind, SqlFragment, TypedValue};
 use super::extra_checks::{extra_check_severity, report_violation};
 use super::machine::{Machine, RunningQuery, function_scope};
 use super::program::*;
@@ -356,7 +356,7 @@ impl<'s> Machine<'s> {
         let columns = self.caller.host.describe_utility(utility, &params)?;
         let columns =
             columns.ok_or_else(|| cannot_open_cursor_error(&format!("{} query", utility.command_tag())))?;
-        self.check_volatile(&utility.command_tag())?;
+        self.require_volatile(&utility.command_tag())?;
         Ok(CursorQuery::Utility(Box::new(utility.clone()), params, columns))
     }
 
@@ -367,7 +367,7 @@ impl<'s> Machine<'s> {
             return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
         }
         let text = self.value_to_text(&value.datum, value.ty.type_oid)?;
-        let using = using.iter().map(|value| self.evaluate(value)).collect::<PgResult<Vec<Value>>>()?;
+        let using = using.iter().map(|value| self.evaluate(value)).collect::<PgResult<Vec<TypedValue>>>()?;
         let (tx, mut origin) =
             (self.caller.tx, SqlFragment { text: text.as_str().into(), kind: FragmentKind::Statement });
         if uses_backslash_escapes(tx, None) {
@@ -456,7 +456,7 @@ impl<'s> Machine<'s> {
                 return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
             }
             UtilityStatement::Show { .. } | UtilityStatement::Explain(_) => {}
-            other => self.check_volatile(&other.command_tag())?,
+            other => self.require_volatile(&other.command_tag())?,
         }
         self.materialize_loop_queries_early()?;
         self.begin_statement()?;
@@ -525,7 +525,7 @@ impl<'s> Machine<'s> {
             if self.caller.tx.rejects_leniency(Leniency::AssignedConstants) {
                 self.function.variables[target.slot].check_assignable()?;
             }
-            let value = Value { datum: value.clone(), ty: super::cast::column_type(attribute) };
+            let value = TypedValue { datum: value.clone(), ty: super::cast::column_type(attribute) };
             self.assign(&target, value)?;
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Executes PL/pgSQL statements (PostgreSQL's src/pl/plpgsql/src/pl_exec.c).
 
-use super::expression::{Columns, Expression, Value};
+use super::expression::{Columns, Expression, TypedValue};
 use super::machine::Machine;
 use super::program::*;
 use redoubt_analyze::query::ColumnType;
@@ -76,7 +76,12 @@ impl Machine<'_> {
     }
 
     #[inline(never)]
-    fn assign_with_error_context(&mut self, target: &Target, value: Value, of: &Expression) -> PgResult<()> {
+    fn assign_with_error_context(
+        &mut self,
+        target: &Target,
+        value: TypedValue,
+        of: &Expression,
+    ) -> PgResult<()> {
         self.assign(target, value).map_err(|error| {
             // Such an error is about the field or subscript on the left-hand side, so quote the assignment's text.
             let is_about_part = !target.path.is_empty() && error.class() == ErrorClass::SyntaxOrAccessRule;
@@ -157,8 +162,8 @@ impl Machine<'_> {
             StatementOp::ForCursor { target, cursor, arguments, body } => {
                 return self.run_cursor_loop(*target, *cursor, arguments, body);
             }
-            StatementOp::Foreach { target, slice, array, body } => {
-                return self.run_foreach(target, *slice, array, body);
+            StatementOp::Foreach { target, slice_dimensions, array, body } => {
+                return self.run_foreach(target, *slice_dimensions, array, body);
             }
             StatementOp::Exit { target_id, is_continue, condition } => {
                 if let Some(condition) = condition
@@ -187,7 +192,9 @@ impl Machine<'_> {
             StatementOp::Execute { query, using, into } => {
                 self.run_execute_statement(query, using, into.as_ref())?
             }
-            StatementOp::GetDiagnostics { stacked, items } => self.run_get_diagnostics(*stacked, items)?,
+            StatementOp::GetDiagnostics { is_stacked, items } => {
+                self.run_get_diagnostics(*is_stacked, items)?
+            }
             StatementOp::OpenBound { cursor, arguments } => self.open_bound_cursor(*cursor, arguments)?,
             StatementOp::OpenUnbound { cursor, scroll, rows } => {
                 self.open_unbound_cursor(*cursor, *scroll, rows)?
@@ -196,7 +203,7 @@ impl Machine<'_> {
                 self.fetch(*cursor, direction, *is_move, into)?;
             }
             StatementOp::Close(cursor) => self.close_cursor(*cursor)?,
-            StatementOp::EndTransaction { commit, chain } => self.end_transaction(*commit, *chain)?,
+            StatementOp::EndTransaction { is_commit, chain } => self.end_transaction(*is_commit, *chain)?,
             StatementOp::Null => {}
         }
         Ok(Flow::Next)
@@ -230,10 +237,10 @@ impl Machine<'_> {
                     && !Behavior::UnnamedCursors.is_on() =>
                 {
                     self.open_cursors.retain(|open| open != slot);
-                    Value { datum: Datum::Text(self.function.variables[*slot].name.clone()), ty }
+                    TypedValue { datum: Datum::Text(self.function.variables[*slot].name.clone()), ty }
                 }
                 // Use a NULL of the base type, so that the cast lets a domain reject it.
-                None => Value { datum: Datum::Null, ty: self.domain_base_type(ty)? },
+                None => TypedValue { datum: Datum::Null, ty: self.domain_base_type(ty)? },
             };
             self.set_variable(*slot, value)?;
             self.set_position(before);
@@ -249,7 +256,7 @@ impl Machine<'_> {
     }
 
     /// Runs statements in a subtransaction. If they fail, rolls it back and runs the matching exception handler.
-    fn run_with_handlers(&mut self, body: &[Statement], handlers: &Handlers) -> PgResult<Flow> {
+    fn run_with_handlers(&mut self, body: &[Statement], handlers: &ExceptionSection) -> PgResult<Flow> {
         let before = (self.line, self.activity);
         self.materialize_loop_queries_early()?;
         self.caller.tx.host.begin_subtransaction()?;
@@ -426,13 +433,13 @@ impl Machine<'_> {
                     .unzip();
                 self.assign_row(target, Some(&fields), &columns.into())?;
             } else if let (0, [only], [row @ (Datum::Record(_) | Datum::Null)]) = (slice, target, part) {
-                self.assign(only, Value { datum: row.clone(), ty: columns[0].1 })?;
+                self.assign(only, TypedValue { datum: row.clone(), ty: columns[0].1 })?;
             } else if slice == 0 {
                 self.assign_row(target, Some(part), &columns)?;
             } else {
                 let part = redoubt_functions::ArrayValue::with_dims(array.elem_type, inner, part.to_vec())?;
                 let datum = Datum::Array(std::sync::Arc::new(part));
-                self.assign(&target[0], Value { datum, ty: value.ty })?;
+                self.assign(&target[0], TypedValue { datum, ty: value.ty })?;
             }
             if let Some(ended) = self.run_iteration(body)? {
                 flow = ended;
@@ -455,9 +462,10 @@ impl Machine<'_> {
         Ok(())
     }
 
-    fn diagnostics_item_value(&self, item: DiagnosticsItem) -> Value {
+    fn diagnostics_item_value(&self, item: DiagnosticsItem) -> TypedValue {
         use DiagnosticsItem as I;
-        let value = |datum, type_oid| Value { datum, ty: ColumnType { type_oid, typmod: -1, collation: 0 } };
+        let value =
+            |datum, type_oid| TypedValue { datum, ty: ColumnType { type_oid, typmod: -1, collation: 0 } };
         let text = |text: &str| value(Datum::text(text), types::TEXT);
         match item {
             I::RowCount => return value(Datum::Int8(self.row_count as i64), types::INT8),
@@ -503,7 +511,7 @@ impl Machine<'_> {
         }
         self.invalidate_scope();
         self.caller.materialize_loop_queries()?;
-        let cursors = self.caller.routines.loop_cursors.borrow().clone();
+        let cursors = self.caller.routines.loop_cursor_names.borrow().clone();
         cursors.iter().try_for_each(|name| self.caller.host.hold_cursor(name))?;
         self.caller.tx.host.end_transaction_in_procedure(commit, chain)
     }

@@ -46,7 +46,7 @@ pub struct RoutineState {
     /// The number of utility statements that PL/pgSQL has run. Any of them may have altered a type.
     pub(crate) utility_statement_count: Cell<u64>,
     /// The cursors that FOR loops are reading.
-    pub(crate) loop_cursors: RefCell<Vec<String>>,
+    pub(crate) loop_cursor_names: RefCell<Vec<String>>,
     /// The queries of FOR loops whose bodies may end the transaction.
     pub(crate) loop_queries: LoopQueries,
     /// Whether `set_ttdummy` has disabled the `ttdummy` trigger's history recording.
@@ -62,7 +62,7 @@ pub struct RoutineState {
 
 /// The part of [`RoutineState`] that is transferred when a session moves to another instance.
 #[derive(serde::Serialize, serde::Deserialize)]
-pub struct MovedRoutines {
+pub struct MovedRoutineState {
     unnamed_portals: u32,
     history_off: bool,
     refint_began_with_delete: Vec<((Oid, String), bool)>,
@@ -71,7 +71,7 @@ pub struct MovedRoutines {
 impl RoutineState {
     /// Exports the state that is transferred when the session moves to another instance. It must be called between
     /// transactions. The rules for moving are in `engine/session/src/session_move.rs`.
-    pub fn export_for_move(&self) -> MovedRoutines {
+    pub fn export_for_move(&self) -> MovedRoutineState {
         let RoutineState {
             unnamed_portal_count,
             is_ttdummy_disabled,
@@ -84,12 +84,12 @@ impl RoutineState {
             casts: _,
             utility_statement_count: _,
             // These are only used during a call.
-            loop_cursors: _,
+            loop_cursor_names: _,
             loop_queries: _,
             plpgsql_stack: _,
             sql_stack: _,
         } = self;
-        MovedRoutines {
+        MovedRoutineState {
             unnamed_portals: unnamed_portal_count.get(),
             history_off: is_ttdummy_disabled.get(),
             refint_began_with_delete: refint_began_with_delete.borrow().clone().into_iter().collect(),
@@ -97,8 +97,8 @@ impl RoutineState {
     }
 
     /// Restores the state of a session that has moved.
-    pub fn restore_moved(&mut self, moved: MovedRoutines) {
-        let MovedRoutines { unnamed_portals, history_off, refint_began_with_delete } = moved;
+    pub fn restore_moved(&mut self, moved: MovedRoutineState) {
+        let MovedRoutineState { unnamed_portals, history_off, refint_began_with_delete } = moved;
         self.unnamed_portal_count.set(unnamed_portals);
         self.is_ttdummy_disabled.set(history_off);
         self.refint_began_with_delete.get_mut().extend(refint_began_with_delete);

@@ -89,7 +89,7 @@ impl ResultShape {
 
     /// Whether a last statement that returns a single column of type `column` thereby returns the whole result row,
     /// rather than one field of it. That is never the case for a procedure with one output parameter.
-    fn is_whole_row(&self, column: Oid) -> bool {
+    fn column_is_whole_row(&self, column: Oid) -> bool {
         matches!(self, ResultShape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))
     }
 
@@ -101,7 +101,7 @@ impl ResultShape {
             ResultShape::Scalar(oid) => Some(vec![*oid]),
             ResultShape::CallerDefinedRow => None,
             // A single column of the composite type itself is the whole row.
-            _ if matches!(found, [only] if self.is_whole_row(*only)) => Some(found.to_vec()),
+            _ if matches!(found, [only] if self.column_is_whole_row(*only)) => Some(found.to_vec()),
             ResultShape::Row { desc, .. } => {
                 Some(desc.attrs.iter().filter(|attr| !attr.dropped).map(|attr| attr.type_oid).collect())
             }
@@ -114,7 +114,7 @@ impl ResultShape {
         match self {
             ResultShape::Void => Datum::Void,
             ResultShape::Scalar(_) => row[0].clone(),
-            _ if row.len() == 1 && self.is_whole_row(columns[0].1) => row[0].clone(),
+            _ if row.len() == 1 && self.column_is_whole_row(columns[0].1) => row[0].clone(),
             ResultShape::Row { type_oid, desc } => {
                 let mut values = row.iter();
                 let field = |attribute: &Attribute| match attribute.dropped {

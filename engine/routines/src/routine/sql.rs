@@ -478,7 +478,7 @@ fn run_body(
                 with_body_as_internal_query(error, &function.proc_row).context(frame.context_line())
             })?;
         }
-        env.scope.record_call(function.proc_row.oid, role);
+        env.scope.record_sql_function_call(function.proc_row.oid, role);
         Ok(())
     })
 }

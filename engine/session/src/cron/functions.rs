@@ -127,10 +127,10 @@ fn check_may_schedule_as_user(env: &Env<'_>, database: &str, user: &str) -> PgRe
     {
         return permission_denied(format!("User {user} does not have CONNECT privilege on {database}"));
     }
-    check_superuser_jobs(env.tx, role.rolsuper)
+    check_superuser_jobs_allowed(env.tx, role.rolsuper)
 }
 
-pub(super) fn check_superuser_jobs(tx: Transaction<'_>, is_superuser: bool) -> PgResult<()> {
+pub(super) fn check_superuser_jobs_allowed(tx: Transaction<'_>, is_superuser: bool) -> PgResult<()> {
     match is_superuser && !tx.settings.bool(Parameter::CronEnableSuperuserJobs) {
         true => permission_denied("cannot schedule jobs as superuser"),
         false => Ok(()),

@@ -1,6 +1,6 @@
 //! Executes one run of a job, in a session of the job's role.
 
-use super::functions::check_superuser_jobs;
+use super::functions::check_superuser_jobs_allowed;
 use super::tables::{self, Job, RunOutcome};
 use crate::instance::Instance;
 use crate::session::Session;
@@ -46,7 +46,7 @@ fn open_job_session(instance: &Arc<Instance>, job: &Job) -> PgResult<(Session, O
     }
     let parameters = [("user", &*job.user), ("database", &*job.database), ("application_name", "pg_cron")];
     let mut session = tables::connect(instance, &parameters, false)?;
-    check_superuser_jobs(session.tx(), session.info.is_login_superuser)?;
+    check_superuser_jobs_allowed(session.tx(), session.info.is_login_superuser)?;
     session.fire_login_triggers()?;
     let statements = redoubt_sql::parse(&session.to_standard_conforming(&job.command)?)?;
     if statements.iter().any(|statement| statement.kind.as_dml().is_none()) {

@@ -5,7 +5,7 @@ use crate::functions::{FunctionTable, session_functions};
 use crate::session::Session;
 use redoubt_access::Tid;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{CursorRowMapping, Relations};
+use redoubt_exec::{CursorRowMapping, SessionInterface};
 use redoubt_functions::{CallContext, Datum, Oid, TidValue};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::running::RunningStatement;

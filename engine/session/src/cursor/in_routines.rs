@@ -184,7 +184,7 @@ impl Cursor {
         let scope = StatementScope::current(tx)?;
         self.statement
             .insert(tx.start_with_new_execution(plan, &self.params, StatementOwner::Client))
-            .complete_changes(&scope)?;
+            .run_changes_to_completion(&scope)?;
         tx.txn().advance_command()
     }
 

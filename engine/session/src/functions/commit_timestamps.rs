@@ -78,7 +78,7 @@ fn timestamp_or_null(found: Option<CommitTimestamp>) -> Datum {
 }
 
 fn origin_or_null(found: Option<CommitTimestamp>) -> Datum {
-    found.map_or(Datum::Null, |found| Datum::Oid(found.origin))
+    found.map_or(Datum::Null, |found| Datum::Oid(found.origin_id))
 }
 
 #[cfg(test)]

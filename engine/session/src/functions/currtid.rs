@@ -6,7 +6,7 @@ use redoubt_analyze::analyze_statement;
 use redoubt_analyze::query::{Expr, Query, RteKind};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::{CallContext, Datum, Oid, TidValue, io, types};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::object_names::cannot_open_error;

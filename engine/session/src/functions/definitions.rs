@@ -473,7 +473,7 @@ fn pg_options_to_table(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult
 fn supported_dml_commands(env: &Env<'_>, args: &[Datum], column: Option<i16>) -> PgResult<[bool; 3]> {
     let Some(relation) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok([false; 3]) };
     let triggers = matches!(args.last(), Some(Datum::Bool(true)));
-    Ok(redoubt_analyze::supported_commands(
+    Ok(redoubt_analyze::supported_dml_commands(
         &relation,
         column,
         triggers,

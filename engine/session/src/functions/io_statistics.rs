@@ -7,7 +7,7 @@ use super::{
     session_functions, session_srfs,
 };
 use crate::instance::Instance;
-use crate::instance::statistics::{BACKEND_TYPES, ResettableUsage, backend_type};
+use crate::instance::statistics::{BACKEND_TYPES, ResettableUsage, backend_type_index};
 use redoubt_buffer::UsageCounter;
 use redoubt_error::PgResult;
 use redoubt_functions::numeric::Numeric;
@@ -21,7 +21,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
         project_declared_row(env, context, wal_row(&with_default_reset_time(instance, total)))
     };
     "pg_stat_get_backend_wal"(&Instance): |instance, env, context, args| {
-        project_declared_row(env, context, session_totals(instance, env, args)?.map_or(Datum::Null, |(_, total)| wal_row(&total)))
+        project_declared_row(env, context, session_type_and_usage(instance, env, args)?.map_or(Datum::Null, |(_, total)| wal_row(&total)))
     };
     "pg_stat_reset_backend_stats"(&Instance): reset_session_statistics;
 };
@@ -29,7 +29,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
 pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_stat_get_io"(&Instance): pg_stat_get_io;
     "pg_stat_get_backend_io"(&Instance): |instance, env, _, args| {
-        Ok(rows_from_vec(session_totals(instance, env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))
+        Ok(rows_from_vec(session_type_and_usage(instance, env, args)?.iter().flat_map(|(kind, total)| io_rows(kind, total)).collect()))
     };
 };
 
@@ -38,7 +38,7 @@ pub(super) fn with_default_reset_time(instance: &Instance, total: ResettableUsag
     ResettableUsage { reset_us: total.reset_us.or(Some(instance.started_us())), ..total }
 }
 
-fn session_totals(
+fn session_type_and_usage(
     instance: &Instance,
     env: &Env<'_>,
     args: &[Datum],
@@ -47,7 +47,7 @@ fn session_totals(
         return Ok(None);
     };
     let total = *lifeline.cumulative_usage().lock();
-    Ok(may_see_sessions(env, seen.user)?.then_some((BACKEND_TYPES[backend_type(&seen)], total)))
+    Ok(may_see_sessions(env, seen.user)?.then_some((BACKEND_TYPES[backend_type_index(&seen)], total)))
 }
 
 fn reset_session_statistics(

@@ -12,7 +12,7 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_commands::ddl::event_trigger::{
     EVENT_COMMAND_END, EVENT_SQL_DROP, EVENT_TABLE_REWRITE, text_array,
 };
-use redoubt_commands::postgres_fdw::{self, Connections};
+use redoubt_commands::postgres_fdw::{self, RemoteConnections};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_functions::{ArrayValue, io, types};
@@ -33,9 +33,9 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
         postgres_fdw::validate_options(env.tx, &text_elements(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
     };
     "postgres_fdw:postgres_fdw_disconnect(text)": |env, _, args| {
-        Connections::for_transaction(env.tx).disconnect(env.scope, Some(args[0].as_str()?)).map(Datum::Bool)
+        RemoteConnections::for_transaction(env.tx).disconnect(env.scope, Some(args[0].as_str()?)).map(Datum::Bool)
     };
-    "postgres_fdw:postgres_fdw_disconnect_all()": |env, _, _| Connections::for_transaction(env.tx).disconnect(env.scope, None).map(Datum::Bool);
+    "postgres_fdw:postgres_fdw_disconnect_all()": |env, _, _| RemoteConnections::for_transaction(env.tx).disconnect(env.scope, None).map(Datum::Bool);
     "test_fdw_handler": |_, _, _| Err(PgError::unsupported("test_fdw_handler"));
 };
 
@@ -43,11 +43,11 @@ pub(super) const SET_RETURNING_FUNCTIONS: SrfTable = session_srfs! {
     "pg_event_trigger_dropped_objects": |env, context, _| output_rows(env, context, event_trigger_rows(env, context, EVENT_SQL_DROP)?);
     "pg_event_trigger_ddl_commands": |env, context, _| output_rows(env, context, event_trigger_rows(env, context, EVENT_COMMAND_END)?);
     "postgres_fdw:postgres_fdw_get_connections()": |env, context, _| {
-        let all = Connections::for_transaction(env.tx).list(env.scope, false)?.into_iter();
+        let all = RemoteConnections::for_transaction(env.tx).connection_rows(env.scope, false)?.into_iter();
         output_rows(env, context, all.map(|[server, _, is_valid, ..]| vec![server, is_valid]).collect())
     };
     "postgres_fdw:postgres_fdw_get_connections(bool)": |env, context, args| {
-        output_rows(env, context, Connections::for_transaction(env.tx).list(env.scope, args[0].as_bool()?)?.into_iter().map(Vec::from).collect())
+        output_rows(env, context, RemoteConnections::for_transaction(env.tx).connection_rows(env.scope, args[0].as_bool()?)?.into_iter().map(Vec::from).collect())
     };
     "pg_get_publication_tables": super::publications::published_tables;
     "pg_stats_ext_mcvlist_items": pg_mcv_list_items;

@@ -191,7 +191,7 @@ fn all_settings(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Datum]
                 (unit_name(unit), "real", Some((show_real(least), show_real(most))), None)
             }
             ParameterKind::Enum(words) => (None, "enum", None, Some(words)),
-            ParameterKind::Text | ParameterKind::Only(..) => (None, "string", None, None),
+            ParameterKind::Text | ParameterKind::RestrictedTo(..) => (None, "string", None, None),
         };
         let (least, most) = limits.unzip();
         let words = words.map(|words| {

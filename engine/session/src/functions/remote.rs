@@ -5,7 +5,7 @@ use super::{FunctionTable, SrfTable, make_row, rows_from_vec, session_functions,
 use redoubt_commands::aws_s3;
 use redoubt_commands::dblink::{self, DblinkCall, DblinkResult, statements};
 use redoubt_commands::ddl::event_trigger::text_array;
-use redoubt_commands::postgres_fdw::Connections;
+use redoubt_commands::postgres_fdw::RemoteConnections;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, RecordValue, Rows, types};
 use redoubt_routines::routine::{called_function, run_nested_call};
@@ -29,7 +29,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "dblink:send_query": |env, call, args| run_as_routine(env, call, || DblinkCall::new(env, args, 1)?.send_query());
     "dblink:current_query": |env, _, _| Ok(Datum::text(env.tx.host.client_query_text()));
     "dblink:get_connections": |env, _, _| {
-        let names = Connections::for_transaction(env.tx).dblink_connections.names();
+        let names = RemoteConnections::for_transaction(env.tx).dblink_connections.names();
         Ok(if names.is_empty() { Datum::Null } else { text_array(&names) })
     };
     "dblink:validator": |_, _, args| dblink::validate_options(&text_elements(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void);

@@ -23,8 +23,8 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "pg_get_wal_replay_pause_state"(&Instance): pause_state;
     "pg_wal_replay_pause"(&Instance): |instance, env, _, _| set_replay_paused(instance, env, true);
     "pg_wal_replay_resume"(&Instance): |instance, env, _, _| set_replay_paused(instance, env, false);
-    "pg_last_wal_receive_lsn"(&Instance): |instance, env, _, _| Ok(reader_lsn(instance, env, |status| status.receiver.map(|at| at.received_lsn)));
-    "pg_last_wal_replay_lsn"(&Instance): |instance, env, _, _| Ok(reader_lsn(instance, env, |_| None));
+    "pg_last_wal_receive_lsn"(&Instance): |instance, env, _, _| Ok(lsn_on_reader(instance, env, |status| status.receiver.map(|at| at.received_lsn)));
+    "pg_last_wal_replay_lsn"(&Instance): |instance, env, _, _| Ok(lsn_on_reader(instance, env, |_| None));
     "pg_last_xact_replay_timestamp"(&Instance): |instance, env, _, _| Ok(cluster_status(instance, env).last_commit_us.map_or(Datum::Null, Datum::TimestampTz));
     "pg_promote"(&Session): promote;
     "pg_stat_get_wal_receiver"(&Instance): pg_stat_get_wal_receiver;
@@ -91,7 +91,7 @@ fn current_wal_lsn(instance: &Instance, env: &Env<'_>, _: &Context<'_>, _: &[Dat
 
 /// On a reader, returns the LSN that `ahead` selects from the cluster status, or the LSN visible to snapshots if it
 /// selects none. Returns NULL on other instances.
-fn reader_lsn(instance: &Instance, env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
+fn lsn_on_reader(instance: &Instance, env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
     let status = cluster_status(instance, env);
     if status.local_member.role == Role::Reader {
         Datum::Lsn(ahead(&status).unwrap_or(status.local_member.lsn))

@@ -163,7 +163,7 @@ fn pg_ls_logdir(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Row
         Some(&Datum::Bool(true)),
         "open the log directory",
     )?;
-    let prefix = crate::log::files::name_prefix(&env.tx.settings.borrow());
+    let prefix = crate::log::files::log_file_name_prefix(&env.tx.settings.borrow());
     let names =
         names.into_iter().flatten().filter(|name| !name.starts_with('.') && name.starts_with(&prefix));
     let rows = names.filter_map(|name| {

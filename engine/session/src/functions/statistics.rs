@@ -69,17 +69,17 @@ pub(super) const COUNTER_FUNCTIONS: FunctionTable = session_functions! {
     "pg_stat_get_db_sessions_fatal"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SessionsFatal]).map(count_datum);
     "pg_stat_get_db_sessions_killed"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SessionsKilled]).map(count_datum);
     "pg_stat_get_db_session_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SessionUs]).map(milliseconds_datum);
-    "pg_stat_get_db_active_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::ActiveUs]).map(milliseconds_datum);
+    "pg_stat_get_db_active_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::StatementTimeUs]).map(milliseconds_datum);
     "pg_stat_get_db_idle_in_transaction_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::IdleInTransactionUs]).map(milliseconds_datum);
     "pg_stat_get_db_blk_read_time"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::BlockReadUs]).map(milliseconds_datum);
     "pg_stat_get_db_conflict_lock"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::LockConflicts]).map(count_datum);
     "pg_stat_get_db_conflict_snapshot"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::SnapshotConflicts]).map(count_datum);
     "pg_stat_get_db_conflict_all"(&Instance): |instance, _, _, args| sum_database_counters(instance, args, &[UsageCounter::LockConflicts, UsageCounter::SnapshotConflicts]).map(count_datum);
     "pg_stat_get_db_stat_reset_time"(&Instance): database_reset_time;
-    "pg_stat_get_buf_alloc"(&Instance): |instance, _, _, _| Ok(count_datum(instance.totals().buffers.usage[UsageCounter::BlocksRead]));
-    "pg_stat_get_bgwriter_stat_reset_time"(&Instance): |instance, _, _, _| Ok(reset_time(instance, |totals| totals.buffers));
+    "pg_stat_get_buf_alloc"(&Instance): |instance, _, _, _| Ok(count_datum(instance.totals().bgwriter.usage[UsageCounter::BlocksRead]));
+    "pg_stat_get_bgwriter_stat_reset_time"(&Instance): |instance, _, _, _| Ok(reset_time(instance, |totals| totals.bgwriter));
     "pg_stat_get_checkpointer_stat_reset_time"(&Instance): |instance, _, _, _| Ok(reset_time(instance, |totals| totals.checkpointer));
-    "pg_stat_get_lastscan": |env, _, args| Ok(timestamp_or_null(with_read_stats(env, args[0].as_oid()?, RelationReadStats::last_scan_us)?.flatten()));
+    "pg_stat_get_lastscan": |env, _, args| Ok(timestamp_or_null(with_read_stats(env, args[0].as_oid()?, RelationReadStats::last_scan_at_us)?.flatten()));
     "pg_stat_get_tuples_newpage_updated": |env, _, args| Ok(count_datum(table_counters(env, args)?.total_changes.new_page_updated));
     "pg_stat_get_xact_tuples_newpage_updated": |env, _, args| Ok(count_datum(xact_changes(env, args)?.new_page_updated));
     "pg_stat_get_total_vacuum_time": |env, _, args| Ok(milliseconds_datum(table_counters(env, args)?.vacuums[0].total_duration_us));
@@ -327,10 +327,10 @@ fn reset_shared(instance: &Instance, _: &Env<'_>, _: &Context<'_>, args: &[Datum
     }
     // The archiver's counters are not reset, because `/metrics` also reports them.
     let mut totals = instance.totals();
-    let CumulativeStatistics { wal, buffers, checkpointer, io, .. } = &mut *totals;
+    let CumulativeStatistics { wal, bgwriter, checkpointer, io, .. } = &mut *totals;
     let all = io.iter_mut().map(|total| ("io", total)).chain([
         ("wal", wal),
-        ("bgwriter", buffers),
+        ("bgwriter", bgwriter),
         ("checkpointer", checkpointer),
     ]);
     all.filter(|(name, _)| target.is_none_or(|target| target == *name)).for_each(|(_, total)| total.reset());

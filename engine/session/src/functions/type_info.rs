@@ -6,7 +6,7 @@ use super::{
 };
 use redoubt_access::compression::{pglz_compress, pglz_decompress};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::{ArrayValue, CallContext, Datum, Rows, types};
 use redoubt_statement::env::StatementEnv;
 
@@ -16,7 +16,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "test_pglz_compress": |_, _, args| Ok(pglz_compress(args[0].as_bytes()?).map_or(Datum::Null, |bytes| Datum::Bytea(bytes.into())));
     "test_pglz_decompress": test_pglz_decompress;
     "binary_coercible": binary_coercible;
-    "get_columns_length": columns_length;
+    "get_columns_length": aligned_columns_length;
     "overpaid": overpaid;
     "set_ttdummy"(&Session): |session, _, _, args| Ok(Datum::Int4((!session.routine_caller().routines.is_ttdummy_disabled.replace(args[0].as_int4()? == 0)).into()));
     // This function declares that the operator class has no options.
@@ -45,7 +45,7 @@ fn binary_coercible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum])
 }
 
 /// Returns the total length in bytes of columns of these types, each aligned as specified in `pg_type`.
-fn columns_length(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn aligned_columns_length(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Datum::Array(array) = &args[0] else { return Err(args[0].mismatch("array")) };
     let mut bytes = 0_usize;
     for element in &array.elems {

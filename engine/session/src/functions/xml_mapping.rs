@@ -57,12 +57,12 @@ struct XmlMapper<'a> {
 struct MappedObject {
     /// The XML names of the object's database, its schema and the object itself. Any of these that the object does not
     /// have is left out.
-    path: Vec<String>,
+    qualified_name: Vec<String>,
     columns: Vec<(String, Oid)>,
-    content: Content,
+    content: MappedContent,
 }
 
-enum Content {
+enum MappedContent {
     Query(String),
     Cursor(String, i64),
     Members(Vec<MappedObject>),
@@ -83,7 +83,7 @@ fn map_to_xml(
     };
     memory::check_allocation(NAMESPACE_MEMORY_FACTOR * namespace.len())?;
     let (database, namespace) =
-        (name_part(&session_info(context)?.database_name), escape_attribute(namespace));
+        (escape_type_name_part(&session_info(context)?.database_name), escape_attribute(namespace));
     memory::check_allocation(NAMESPACE_MEMORY_FACTOR * namespace.len())?;
     let mapping = XmlMapper {
         session,
@@ -107,7 +107,7 @@ fn map_to_xml(
 
 /// Escapes an identifier for use in an XML type name. Periods are escaped too, because they separate the parts of the
 /// name.
-fn name_part(identifier: &str) -> String {
+fn escape_type_name_part(identifier: &str) -> String {
     identifier_to_name(identifier, true).replace('.', "_x002E_")
 }
 
@@ -122,7 +122,7 @@ fn resolve_query(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObje
         false
     };
     run_read_only_query(mapping.env, mapping.context, text, describe, &mut |_| Ok(()))?;
-    Ok(MappedObject { path: Vec::new(), columns, content: Content::Query(text.into()) })
+    Ok(MappedObject { qualified_name: Vec::new(), columns, content: MappedContent::Query(text.into()) })
 }
 
 fn resolve_cursor(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObject> {
@@ -130,7 +130,11 @@ fn resolve_cursor(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObj
     let columns = mapping.session.cursors.borrow().get(name).map(|cursor| xml_columns(&cursor.columns));
     let columns = columns.ok_or_else(|| crate::cursor::cursor_not_found_error(name))?;
     let count = if let Some(Datum::Int4(count)) = args.get(1) { *count } else { 0 };
-    Ok(MappedObject { path: Vec::new(), columns, content: Content::Cursor(name.into(), count.into()) })
+    Ok(MappedObject {
+        qualified_name: Vec::new(),
+        columns,
+        content: MappedContent::Cursor(name.into(), count.into()),
+    })
 }
 
 fn resolve_table(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObject> {
@@ -147,7 +151,7 @@ fn resolve_table(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObje
         .map(|column| (identifier_to_name(&column.name, true), column.type_oid))
         .collect();
     Ok(MappedObject {
-        path: mapping.object_path(relation.namespace, &relation.name)?,
+        qualified_name: mapping.object_path(relation.namespace, &relation.name)?,
         columns,
         ..resolve_query(mapping, &[Datum::text(text)])?
     })
@@ -160,7 +164,11 @@ fn resolve_schema(mapping: &XmlMapper<'_>, args: &[Datum]) -> PgResult<MappedObj
         "SELECT oid FROM pg_catalog.pg_class WHERE relnamespace = {oid} AND relkind IN ('r', 'm', 'v') \
          AND pg_catalog.has_table_privilege(oid, 'SELECT') ORDER BY relname"
     );
-    mapping.resolve_members(vec![mapping.database.clone(), name_part(name)], &tables, resolve_table)
+    mapping.resolve_members(
+        vec![mapping.database.clone(), escape_type_name_part(name)],
+        &tables,
+        resolve_table,
+    )
 }
 
 fn resolve_database(mapping: &XmlMapper<'_>, _: &[Datum]) -> PgResult<MappedObject> {
@@ -171,24 +179,29 @@ fn resolve_database(mapping: &XmlMapper<'_>, _: &[Datum]) -> PgResult<MappedObje
 
 impl XmlMapper<'_> {
     fn object_path(&self, namespace: Oid, name: &str) -> PgResult<Vec<String>> {
-        let schema = self.env.scope.catalog().namespace_by_oid(namespace)?.map(|row| name_part(&row.nspname));
-        Ok(vec![self.database.clone(), schema.unwrap_or_default(), name_part(name)])
+        let schema = self
+            .env
+            .scope
+            .catalog()
+            .namespace_by_oid(namespace)?
+            .map(|row| escape_type_name_part(&row.nspname));
+        Ok(vec![self.database.clone(), schema.unwrap_or_default(), escape_type_name_part(name)])
     }
 
     fn resolve_members(
         &self,
-        path: Vec<String>,
+        qualified_name: Vec<String>,
         listing: &str,
         find: ObjectResolver,
     ) -> PgResult<MappedObject> {
         let rows = self.context.env.run_select(self.context, listing)?.1;
         let members = rows.iter().map(|row| find(self, row)).collect::<PgResult<_>>()?;
-        Ok(MappedObject { path, columns: Vec::new(), content: Content::Members(members) })
+        Ok(MappedObject { qualified_name, columns: Vec::new(), content: MappedContent::Members(members) })
     }
 
     fn element_name(&self, object: &MappedObject) -> String {
         let nameless = if self.is_table_forest { "row" } else { "table" };
-        object.path.last().map_or(nameless.into(), |name| name.replace("_x002E_", "."))
+        object.qualified_name.last().map_or(nameless.into(), |name| name.replace("_x002E_", "."))
     }
 
     fn write_data(
@@ -204,7 +217,7 @@ impl XmlMapper<'_> {
             tag += " xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\"";
             tag.extend((!namespace.is_empty()).then(|| format!(" xmlns=\"{namespace}\"")));
         }
-        let is_enclosed = !self.is_table_forest || matches!(object.content, Content::Members(_));
+        let is_enclosed = !self.is_table_forest || matches!(object.content, MappedContent::Members(_));
         if is_enclosed {
             let location = schema.map(|_| match namespace.is_empty() {
                 true => " xsi:noNamespaceSchemaLocation=\"#\"".into(),
@@ -215,17 +228,17 @@ impl XmlMapper<'_> {
         out.extend(schema.into_iter().flat_map(|schema| [schema, "\n\n"]));
         let tags = if self.is_table_forest { [tag.as_str(), &name] } else { ["row"; 2] };
         match &object.content {
-            Content::Query(text) => {
+            MappedContent::Query(text) => {
                 run_read_only_query(self.env, self.context, text, |_| true, &mut |row| {
                     self.write_row(object, tags, row, out)
                 })?;
             }
-            Content::Cursor(name, count) => {
+            MappedContent::Cursor(name, count) => {
                 let direction = FetchDirection::Forward(*count);
                 self.session
                     .advance_cursor(name, direction, &mut |row, _| self.write_row(object, tags, row, out))?;
             }
-            Content::Members(members) => {
+            MappedContent::Members(members) => {
                 for member in members {
                     self.write_data(member, None, false, out)?;
                     out.push('\n');

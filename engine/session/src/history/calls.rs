@@ -26,14 +26,14 @@ const MAX_STATEMENTS_PER_SESSION: usize = 256;
 const MAX_NEW_STATEMENTS: usize = 2000;
 /// Between two samples of the history, plans are captured automatically for at most this many new statements. Other
 /// plans are captured only on request.
-const MAX_NEW_PLANS: usize = 16;
+const MAX_AUTO_CAPTURED_PLANS: usize = 16;
 
 /// An instance's per-statement call counters, for the console's history. The thread that samples sessions drops the
 /// counters that no session refers to any more.
 #[derive(Default)]
 pub(crate) struct CallStatistics {
     pub(super) is_enabled: AtomicBool,
-    table: Mutex<CounterTable>,
+    counter_table: Mutex<CounterTable>,
     /// The number of failed statements since the last sample.
     errors: AtomicU64,
     deadlocks: AtomicU64,
@@ -64,8 +64,8 @@ struct StatementCounters {
 pub(crate) struct SessionCalls {
     statements: Vec<TrackedStatement>,
     /// Indexes into `statements`, keyed by the memory address of the statement's plan.
-    by_plan: FxHashMap<usize, usize>,
-    by_shape: FxHashMap<u64, usize>,
+    index_by_plan: FxHashMap<usize, usize>,
+    index_by_shape_hash: FxHashMap<u64, usize>,
     last_statement_index: usize,
     has_unpublished: bool,
     pub(crate) latencies: SessionLatencies,
@@ -86,7 +86,7 @@ impl CallStatistics {
     }
 
     pub(super) fn request_plan(&self, statement: &HistoryKey) {
-        if let Some(counters) = self.table.lock().counters.get(statement) {
+        if let Some(counters) = self.counter_table.lock().counters.get(statement) {
             counters.is_plan_requested.store(true, Relaxed);
         }
     }
@@ -94,7 +94,7 @@ impl CallStatistics {
     /// Moves the accumulated counts into an observation.
     pub(super) fn drain(&self, into: &mut Observation) {
         (into.errors, into.deadlocks) = (self.errors.swap(0, Relaxed), self.deadlocks.swap(0, Relaxed));
-        let mut table = self.table.lock();
+        let mut table = self.counter_table.lock();
         table.new_statement_count = 0;
         table.counters.retain(|statement, counters| {
             let is_remembered = Arc::strong_count(counters) > 1;
@@ -113,16 +113,16 @@ impl CallStatistics {
 
     /// Returns the counters for the running statement, and whether they are its own. If there are too many new
     /// statements, it gets the shared overflow counters instead.
-    fn counters_of(&self, running: &Activity) -> (Arc<StatementCounters>, bool) {
+    fn counters_for_statement(&self, running: &Activity) -> (Arc<StatementCounters>, bool) {
         let (query_id, text) = redact::redact_statement(running.running_statement_text());
         let statement = HistoryKey { database: running.database, user: running.user, query_id };
-        let CounterTable { counters, new_statement_count } = &mut *self.table.lock();
+        let CounterTable { counters, new_statement_count } = &mut *self.counter_table.lock();
         if *new_statement_count >= MAX_NEW_STATEMENTS && !counters.contains_key(&statement) {
             return (counters.entry(HistoryKey::default()).or_default().clone(), false);
         }
         let add = || {
             *new_statement_count += 1;
-            let is_plan_requested = (*new_statement_count <= MAX_NEW_PLANS).into();
+            let is_plan_requested = (*new_statement_count <= MAX_AUTO_CAPTURED_PLANS).into();
             Arc::new(StatementCounters {
                 text: text.into(),
                 is_plan_requested,
@@ -164,18 +164,21 @@ impl SessionCalls {
     }
 
     fn find_counters(&mut self, running: &Activity, all: &CallStatistics) -> &StatementCounters {
-        let by_plan = running.plan.as_ref().and_then(|plan| self.by_plan.get(&Arc::as_ptr(plan).addr()));
-        self.last_statement_index = by_plan.copied().unwrap_or_else(|| self.find_by_shape(running, all));
+        let by_plan =
+            running.plan.as_ref().and_then(|plan| self.index_by_plan.get(&Arc::as_ptr(plan).addr()));
+        self.last_statement_index = by_plan.copied().unwrap_or_else(|| self.index_for_shape(running, all));
         &self.statements[self.last_statement_index].shared_counters
     }
 
-    fn find_by_shape(&mut self, running: &Activity, all: &CallStatistics) -> usize {
+    fn index_for_shape(&mut self, running: &Activity, all: &CallStatistics) -> usize {
         let shape = shape::hash_shape(running.running_statement_text(), FxHasher::default());
-        let Some(&at) = self.by_shape.get(&shape) else { return self.track_statement(shape, running, all) };
+        let Some(&at) = self.index_by_shape_hash.get(&shape) else {
+            return self.track_statement(shape, running, all);
+        };
         if let Some(plan) = &running.plan {
             let earlier = std::mem::replace(&mut self.statements[at].plan, Arc::downgrade(plan));
-            self.by_plan.remove(&earlier.as_ptr().addr());
-            self.by_plan.insert(Arc::as_ptr(plan).addr(), at);
+            self.index_by_plan.remove(&earlier.as_ptr().addr());
+            self.index_by_plan.insert(Arc::as_ptr(plan).addr(), at);
         }
         at
     }
@@ -187,14 +190,14 @@ impl SessionCalls {
             *self = Self { latencies: std::mem::take(&mut self.latencies), ..Self::default() };
         }
         let (at, (shared_counters, is_own)) =
-            (self.statements.len(), memory::without_charging(|| all.counters_of(running)));
+            (self.statements.len(), memory::without_charging(|| all.counters_for_statement(running)));
         self.statements.push(TrackedStatement {
             shared_counters,
             unpublished_counts: [0; 5],
             plan: Weak::new(),
         });
         if is_own {
-            self.by_shape.insert(shape, at);
+            self.index_by_shape_hash.insert(shape, at);
         }
         at
     }

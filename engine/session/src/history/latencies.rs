@@ -60,7 +60,11 @@ impl SessionLatencies {
 
     /// Moves the session's latency counts into the instance's histogram. The last statement is left out while it is
     /// waiting for its commit to become durable.
-    pub(crate) fn publish(&mut self, into: &mut LatencyHistogram, waits_for_commit: impl FnOnce() -> bool) {
+    pub(crate) fn drain_into(
+        &mut self,
+        into: &mut LatencyHistogram,
+        waits_for_commit: impl FnOnce() -> bool,
+    ) {
         if let Some(last_us) = self.last_latency_us.filter(|_| !waits_for_commit()) {
             self.last_latency_us = None;
             into.record(last_us);
@@ -88,10 +92,10 @@ mod tests {
         let (mut session, mut all) = (SessionLatencies::default(), LatencyHistogram::default());
         session.record(3);
         session.record(5);
-        session.publish(&mut all, || true);
+        session.drain_into(&mut all, || true);
         session.add_wait_to_last(1147);
-        session.publish(&mut all, || false);
-        session.publish(&mut all, || false);
+        session.drain_into(&mut all, || false);
+        session.drain_into(&mut all, || false);
         assert_eq!(Vec::from_iter(all.buckets()), [(3, 1), (1152, 1)]);
     }
 }

@@ -125,7 +125,7 @@ impl Instance {
 
 impl Session {
     /// Excludes this session from the samples of the activity history, so that viewing the history does not add to it.
-    pub fn mark_as_observer(&self) {
+    pub fn exclude_from_history(&self) {
         self.registration.activity.lock().is_console_monitor = true;
     }
 }

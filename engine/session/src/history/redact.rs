@@ -85,7 +85,7 @@ fn is_constant(before: &str, token: &str) -> bool {
 /// Detects values that are written as identifiers: the value of a setting, and a password in the wrong kind of quotes.
 struct UnquotedValueDetector {
     may_change_setting: bool,
-    is_about_role: bool,
+    is_role_statement: bool,
     is_in_setting: bool,
     is_in_value: bool,
 }
@@ -95,7 +95,7 @@ impl UnquotedValueDetector {
         let has = |at: usize, words| statement.get(at).is_some_and(|(_, token)| is_any_keyword(token, words));
         Self {
             may_change_setting: has(0, &["set", "alter"]) || (has(0, &["create"]) && !has(1, &["rule"])),
-            is_about_role: has(0, &["create", "alter"]) && has(1, &["role", "user", "group"]),
+            is_role_statement: has(0, &["create", "alter"]) && has(1, &["role", "user", "group"]),
             is_in_setting: false,
             is_in_value: false,
         }
@@ -109,7 +109,7 @@ impl UnquotedValueDetector {
             && token != "(";
         let begins = self.is_in_setting && is_any_keyword(before, &["=", "to"]);
         self.is_in_value = begins || (self.is_in_value && (before == "," || token == ","));
-        (self.is_in_value || (self.is_about_role && is_any_keyword(before, &["password"])))
+        (self.is_in_value || (self.is_role_statement && is_any_keyword(before, &["password"])))
             && !is_any_keyword(token, &[",", ";"])
     }
 }

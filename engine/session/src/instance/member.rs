@@ -3,7 +3,7 @@
 use super::{Instance, Registration, raise_and_wake};
 use crate::CancelSecret;
 use crate::activity::MovedActivity;
-use crate::cluster::{Cluster, ReaderDirectory};
+use crate::cluster::{Cluster, ReadReplicaDirectory};
 use redoubt_commands::ddl::database_lock_tag;
 use redoubt_error::PgResult;
 use redoubt_page::Lsn;
@@ -57,7 +57,7 @@ impl Instance {
 
     /// Allows the instance to distribute queries across the readers, and to run query fragments for other instances of
     /// the same `version`.
-    pub fn enable_distributed_queries(&self, readers: Arc<dyn ReaderDirectory>, version: &str) {
+    pub fn enable_distributed_queries(&self, readers: Arc<dyn ReadReplicaDirectory>, version: &str) {
         self.shared.enable_distributed_queries(readers, version, &self.settings());
     }
 

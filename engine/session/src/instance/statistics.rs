@@ -23,7 +23,7 @@ pub(crate) struct CumulativeStatistics {
     /// The totals over all databases, for `pg_stat_wal`.
     pub wal: ResettableUsage,
     /// The totals over all databases, for `pg_stat_bgwriter`.
-    pub buffers: ResettableUsage,
+    pub bgwriter: ResettableUsage,
     /// The totals for `pg_stat_io`, in the order of [`BACKEND_TYPES`].
     pub io: [ResettableUsage; BACKEND_TYPES.len()],
     /// The checkpointer's totals. There are no checkpoints, so only the reset time is used.
@@ -38,7 +38,7 @@ pub(crate) const BACKEND_TYPES: [&str; 4] =
     ["client backend", "background worker", "autovacuum worker", "walsender"];
 
 /// Returns a session's index into [`BACKEND_TYPES`].
-pub(crate) fn backend_type(activity: &Activity) -> usize {
+pub(crate) fn backend_type_index(activity: &Activity) -> usize {
     [activity.is_apply_worker, activity.is_background, activity.wal_sender_progress.is_some()]
         .iter()
         .position(|is| *is)
@@ -59,15 +59,15 @@ impl CumulativeStatistics {
         let mut calls = lifeline.statement_calls().lock();
         calls.publish();
         let waits_for_commit = || matches!(lifeline.wait_state().get(), Some(crate::WaitEvent::QuorumCommit));
-        calls.latencies.publish(&mut self.latencies_since_sample, waits_for_commit);
+        calls.latencies.drain_into(&mut self.latencies_since_sample, waits_for_commit);
         drop(calls);
         let used = lifeline.take_usage();
         if used != Usage::default() {
             self.databases.entry(activity.lock().database).or_default().usage += used;
-            self.io[backend_type(&activity.lock())].usage += used;
+            self.io[backend_type_index(&activity.lock())].usage += used;
             lifeline.cumulative_usage().lock().usage += used;
             self.wal.usage += used;
-            self.buffers.usage += used;
+            self.bgwriter.usage += used;
             if !activity.lock().is_console_monitor {
                 self.commits_since_sample += used[UsageCounter::Commits];
             }

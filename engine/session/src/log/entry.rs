@@ -14,28 +14,28 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(super) const SECOND_US: i64 = 1_000_000;
 /// The microseconds from 1970-01-01 to 2000-01-01.
 const POSTGRES_EPOCH_UNIX_US: i64 = 946_684_800 * SECOND_US;
-const SECONDS_FORMAT: &str = "%F %T %Z";
-const MILLISECONDS_FORMAT: &str = "%F %T%.3f %Z";
+const TIME_FORMAT_SECONDS: &str = "%F %T %Z";
+const TIME_FORMAT_MILLISECONDS: &str = "%F %T%.3f %Z";
 
 /// A session's log line counters: one for text lines, and one for CSV and JSON entries.
 #[derive(Default)]
 pub(super) struct LineNumbers {
-    lines: AtomicU64,
-    entries: AtomicU64,
+    text_lines: AtomicU64,
+    structured_entries: AtomicU64,
 }
 
 impl LineNumbers {
     pub(super) const fn new() -> Self {
-        LineNumbers { lines: AtomicU64::new(0), entries: AtomicU64::new(0) }
+        LineNumbers { text_lines: AtomicU64::new(0), structured_entries: AtomicU64::new(0) }
     }
 
     pub(super) fn last_line_number(&self) -> u64 {
-        self.lines.load(Ordering::Relaxed).max(self.entries.load(Ordering::Relaxed))
+        self.text_lines.load(Ordering::Relaxed).max(self.structured_entries.load(Ordering::Relaxed))
     }
 
     pub(super) fn continue_from(&self, last: u64) {
-        self.lines.store(last, Ordering::Relaxed);
-        self.entries.store(last, Ordering::Relaxed);
+        self.text_lines.store(last, Ordering::Relaxed);
+        self.structured_entries.store(last, Ordering::Relaxed);
     }
 }
 
@@ -45,7 +45,7 @@ pub(super) struct ProcessInfo {
     pub pid: i32,
     pub backend_type: &'static str,
     pub started_us: i64,
-    pub client: Option<Client>,
+    pub client: Option<LoggedClient>,
     pub virtual_xid: Option<(u32, u32)>,
     pub xid: u32,
     /// A label, such as `PARSE` or `BIND`, that is shown instead of the running statement's command tag.
@@ -56,14 +56,14 @@ pub(super) struct ProcessInfo {
 }
 
 /// The client that a log entry refers to. The names are empty until they are known.
-pub(super) struct Client {
+pub(super) struct LoggedClient {
     pub user: Arc<str>,
     pub database: Arc<str>,
     pub application: String,
     pub address: Option<(IpAddr, u16)>,
 }
 
-impl Client {
+impl LoggedClient {
     fn host(&self) -> String {
         self.address.map_or("[local]".into(), |(host, _)| host.to_string())
     }
@@ -74,7 +74,7 @@ pub(super) struct LogEntry<'a> {
     report: &'a Report,
     /// The text that the report's position refers to. It may be empty.
     statement: &'a str,
-    numbers: &'a LineNumbers,
+    line_numbers: &'a LineNumbers,
     process: ProcessInfo,
     at_us: i64,
 }
@@ -116,7 +116,7 @@ impl<'a> LogEntry<'a> {
         settings: &'a Settings,
         report: &'a PgError,
         statement: &'a str,
-        numbers: &'a LineNumbers,
+        line_numbers: &'a LineNumbers,
         origin: impl FnOnce() -> ProcessInfo,
     ) -> Option<Self> {
         let report = report.fields();
@@ -124,7 +124,7 @@ impl<'a> LogEntry<'a> {
             settings,
             report,
             statement,
-            numbers,
+            line_numbers,
             process: origin(),
             at_us: timestamp::now_us(),
         })
@@ -144,7 +144,7 @@ impl<'a> LogEntry<'a> {
 
     /// Writes the entry to the log files, and returns whether every write succeeded.
     pub(super) fn write_to_files(&self) -> bool {
-        let number = self.numbers.entries.fetch_add(1, Ordering::Relaxed) + 1;
+        let number = self.line_numbers.structured_entries.fetch_add(1, Ordering::Relaxed) + 1;
         let mut is_written = true;
         for format in Format::ALL.into_iter().filter(|format| format.is_enabled(self.settings)) {
             let text = match format {
@@ -160,7 +160,7 @@ impl<'a> LogEntry<'a> {
     fn format_text(&self) -> String {
         let (report, mut out) = (self.report, String::new());
         let mut line = |label: &str, text: &str| {
-            let number = self.numbers.lines.fetch_add(1, Ordering::Relaxed) + 1;
+            let number = self.line_numbers.text_lines.fetch_add(1, Ordering::Relaxed) + 1;
             // Indent continuation lines, so that a client cannot forge a log line.
             out += &format!("{}{label}:  {text}", self.format_line_prefix(number)).replace('\n', "\n\t");
             out.push('\n');
@@ -216,9 +216,9 @@ impl<'a> LogEntry<'a> {
             'r' => client?.address.map_or("[local]".into(), |(host, port)| format!("{host}({port})")),
             'b' => origin.backend_type.into(),
             'p' => origin.pid.to_string(),
-            't' => self.format_timestamp(self.at_us, SECONDS_FORMAT),
-            'm' => self.format_timestamp(self.at_us, MILLISECONDS_FORMAT),
-            's' => self.format_timestamp(origin.started_us, SECONDS_FORMAT),
+            't' => self.format_timestamp(self.at_us, TIME_FORMAT_SECONDS),
+            'm' => self.format_timestamp(self.at_us, TIME_FORMAT_MILLISECONDS),
+            's' => self.format_timestamp(origin.started_us, TIME_FORMAT_SECONDS),
             'n' => format!("{:.3}", (self.at_us + POSTGRES_EPOCH_UNIX_US) as f64 / SECOND_US as f64),
             'c' => self.session_id(),
             'e' => self.report.code.to_string(),
@@ -242,7 +242,7 @@ impl<'a> LogEntry<'a> {
         let peer = client
             .map(|client| client.address.map_or(client.host(), |(host, port)| format!("{host}:{port}")));
         let columns = [
-            self.format_timestamp(self.at_us, MILLISECONDS_FORMAT),
+            self.format_timestamp(self.at_us, TIME_FORMAT_MILLISECONDS),
             quoted(self.user()),
             quoted(self.database()),
             origin.pid.to_string(),
@@ -250,7 +250,7 @@ impl<'a> LogEntry<'a> {
             self.session_id(),
             number.to_string(),
             quoted(self.command_tag().as_deref()),
-            self.format_timestamp(origin.started_us, SECONDS_FORMAT),
+            self.format_timestamp(origin.started_us, TIME_FORMAT_SECONDS),
             self.virtual_xid().unwrap_or_default(),
             origin.xid.to_string(),
             report.severity.as_str().to_string(),
@@ -282,16 +282,19 @@ impl<'a> LogEntry<'a> {
         let (report, origin, client) = (self.report, &self.process, self.process.client.as_ref());
         let source = self.is_verbose().then_some(&report.source);
         let fields = [
-            ("timestamp", to_json_value(Some(self.format_timestamp(self.at_us, MILLISECONDS_FORMAT)))),
+            ("timestamp", to_json_value(Some(self.format_timestamp(self.at_us, TIME_FORMAT_MILLISECONDS)))),
             ("user", to_json_value(self.user())),
             ("dbname", to_json_value(self.database())),
             ("pid", to_json_value(Some(origin.pid))),
-            ("remote_host", to_json_value(client.map(Client::host))),
+            ("remote_host", to_json_value(client.map(LoggedClient::host))),
             ("remote_port", to_json_value(client.and_then(|client| client.address).map(|(_, port)| port))),
             ("session_id", to_json_value(Some(self.session_id()))),
             ("line_num", to_json_value(Some(number))),
             ("ps", to_json_value(self.command_tag())),
-            ("session_start", to_json_value(Some(self.format_timestamp(origin.started_us, SECONDS_FORMAT)))),
+            (
+                "session_start",
+                to_json_value(Some(self.format_timestamp(origin.started_us, TIME_FORMAT_SECONDS))),
+            ),
             ("vxid", to_json_value(self.virtual_xid())),
             ("txid", to_json_value(Some(origin.xid))),
             ("error_severity", to_json_value(Some(report.severity.as_str()))),

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// The state of `logging_collector`. It is process-wide, because the server's own log events belong to no session.
 /// `tracing` must not be used while this is locked.
-static COLLECTOR: Mutex<Option<Collector>> = Mutex::new(None);
+static COLLECTOR: Mutex<Option<LogCollector>> = Mutex::new(None);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -37,7 +37,7 @@ impl Format {
     }
 }
 
-struct Collector {
+struct LogCollector {
     settings: Arc<Settings>,
     started_us: i64,
     /// The open files, indexed by [`Format`].
@@ -52,7 +52,7 @@ struct LogFile {
     file: File,
     /// The file's path. It is relative to the data directory, unless `log_directory` is absolute.
     path: PathBuf,
-    bytes: u64,
+    size_bytes: u64,
 }
 
 impl LogFile {
@@ -75,7 +75,7 @@ impl LogFile {
                 }
             }
         }
-        self.bytes += written as u64;
+        self.size_bytes += written as u64;
         true
     }
 }
@@ -92,7 +92,7 @@ impl Instance {
             return Ok(());
         }
         let period_us = rotation_period_start_us(&settings, started_us);
-        let mut collector = Collector {
+        let mut collector = LogCollector {
             settings,
             started_us,
             files: Default::default(),
@@ -157,14 +157,14 @@ pub(crate) fn apply_settings(settings: &Arc<Settings>) {
 
 /// Returns the prefix of this instance's log file names. It keeps instances' files apart, because instances may share a
 /// log directory, and their sessions' process IDs overlap.
-pub(crate) fn name_prefix(settings: &Settings) -> String {
+pub(crate) fn log_file_name_prefix(settings: &Settings) -> String {
     match settings.text(Parameter::InstanceName) {
         name if !name.is_empty() && settings.bool(Parameter::LoggingCollector) => format!("{name}-"),
         _ => String::new(),
     }
 }
 
-fn with_collector<T>(act: impl FnOnce(&mut Collector) -> T) -> Option<T> {
+fn with_collector<T>(act: impl FnOnce(&mut LogCollector) -> T) -> Option<T> {
     memory::without_charging(|| COLLECTOR.lock().as_mut().map(act))
 }
 
@@ -191,7 +191,11 @@ fn file_path(settings: &Settings, format: Format, at_us: i64) -> PathBuf {
         Format::Csv => format!("{stem}.csv"),
         Format::Json => format!("{stem}.json"),
     };
-    PathBuf::from(format!("{}/{}{name}", settings.text(Parameter::LogDirectory), name_prefix(settings)))
+    PathBuf::from(format!(
+        "{}/{}{name}",
+        settings.text(Parameter::LogDirectory),
+        log_file_name_prefix(settings)
+    ))
 }
 
 fn open_file(settings: &Settings, path: &Path, truncates: bool) -> io::Result<LogFile> {
@@ -210,10 +214,10 @@ fn open_file(settings: &Settings, path: &Path, truncates: bool) -> io::Result<Lo
     } else if truncates {
         file.set_len(0)?;
     }
-    Ok(LogFile { bytes: file.metadata()?.len(), file, path: path.to_path_buf() })
+    Ok(LogFile { size_bytes: file.metadata()?.len(), file, path: path.to_path_buf() })
 }
 
-impl Collector {
+impl LogCollector {
     fn rotate_if_due(&mut self, format: Format) {
         let now_us = timestamp::now_us();
         if let Some(retry_us) = self.retry_at_us {
@@ -230,7 +234,7 @@ impl Collector {
             self.rotation_period_start_us = Some(period_us);
             self.reopen(&Format::ALL, period_us, self.settings.bool(Parameter::LogTruncateOnRotation));
         } else if let Some(log) = &self.files[format as usize]
-            && (1..=log.bytes).contains(&most_bytes)
+            && (1..=log.size_bytes).contains(&most_bytes)
             && log.path != file_path(&self.settings, format, now_us)
         {
             self.reopen(&[format], now_us, false);

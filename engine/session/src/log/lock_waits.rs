@@ -74,14 +74,14 @@ impl LogContext {
                 })
             };
             let name =
-                interrupts::hold_interrupts(read).ok().flatten().unwrap_or_else(|| row.table.to_string());
+                interrupts::hold_interrupts(read).ok().flatten().unwrap_or_else(|| row.table_oid.to_string());
             let action = match row.action {
                 RowAction::Update => "updating tuple",
                 RowAction::Delete => "deleting tuple",
                 RowAction::Lock => "locking tuple",
                 RowAction::Recheck => "rechecking updated tuple",
                 RowAction::Insert { .. } => "inserting index tuple",
-                RowAction::Exclude => "checking exclusion constraint on tuple",
+                RowAction::CheckExclusion => "checking exclusion constraint on tuple",
             };
             report =
                 report.context(format!("while {action} ({},{}) in relation \"{name}\"", row.block, row.slot));
@@ -93,8 +93,8 @@ impl LogContext {
 }
 
 fn relation_name(catalog: CatalogView<'_>, row: RowWait) -> PgResult<Option<String>> {
-    let Some(table) = catalog.relation_by_oid(row.table)? else { return Ok(None) };
-    if let RowAction::Insert { index_file: Some(file) } = row.action {
+    let Some(table) = catalog.relation_by_oid(row.table_oid)? else { return Ok(None) };
+    if let RowAction::Insert { index_file_number: Some(file) } = row.action {
         for index in catalog.relation_indexes(&table)? {
             if catalog.relation_by_oid(index.oid)?.is_some_and(|index| index.node.0 == file) {
                 return Ok(Some(index.name.to_string()));

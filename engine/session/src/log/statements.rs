@@ -14,7 +14,7 @@ const LOG_STATEMENTS_BIT: u8 = 1;
 const LOG_TEMP_FILES_BIT: u8 = 2;
 /// The length of the longest query text that is searched for an EXECUTE in order to log its PREPARE. Parsing a longer
 /// text could consume a cancel request that is meant for the statement.
-const MAX_SEARCHED_BYTES: usize = 64 << 10;
+const MAX_EXECUTE_SEARCH_BYTES: usize = 64 << 10;
 
 /// The name and the parameter values of an extended-protocol statement, as they appear in the log.
 type BindLogInfo = (String, Option<String>);
@@ -195,7 +195,7 @@ impl Session {
 
     /// Finds the first EXECUTE in `text`, and returns the text of the PREPARE that created the statement it runs.
     fn prepare_text_for_execute(&self, text: &str) -> Option<String> {
-        if text.len() > MAX_SEARCHED_BYTES {
+        if text.len() > MAX_EXECUTE_SEARCH_BYTES {
             return None;
         }
         text.as_bytes().windows("execute".len()).find(|word| word.eq_ignore_ascii_case(b"execute"))?;

@@ -42,7 +42,7 @@ pub(super) struct Queue {
     bytes: usize,
     /// Whether all notifications are retained for listeners that are moving here from another instance.
     /// [`PLACEHOLDER_LISTENER`] then listens on every channel that is notified.
-    is_retaining: bool,
+    retains_for_moves: bool,
 }
 
 #[derive(Default)]
@@ -77,11 +77,11 @@ impl Queue {
     /// Retains all notifications pushed from now on, for [`Queue::listen_with_retained`].
     pub fn start_retaining(&mut self) {
         self.stop_retaining();
-        self.is_retaining = true;
+        self.retains_for_moves = true;
     }
 
     pub fn stop_retaining(&mut self) {
-        self.is_retaining = false;
+        self.retains_for_moves = false;
         self.unlisten_all(PLACEHOLDER_LISTENER);
     }
 
@@ -154,7 +154,7 @@ impl Queue {
 
     /// Appends a notification, unless its channel has no listeners.
     pub fn push(&mut self, key: &ChannelKey, sender_pid: i32, payload: &str, commit_lsn: Lsn) {
-        if self.is_retaining {
+        if self.retains_for_moves {
             self.listen(PLACEHOLDER_LISTENER, key.clone());
         }
         let Some(channel) = self.channels.get_mut(key) else { return };

@@ -63,7 +63,7 @@ pub(super) trait Plugin {
 }
 
 /// The destination of a plugin's output.
-pub(super) trait Sink {
+pub(super) trait MessageSink {
     /// Sends one message. `is_last` is false for messages that only prepare the client for the change at `lsn`.
     fn send(&mut self, lsn: Lsn, is_last: bool, commit: &LoggedCommit, data: Vec<u8>) -> PgResult<()>;
     /// Called for every change, whether or not it is sent, so that the sink can do periodic work.
@@ -114,7 +114,7 @@ impl Decoder {
         &mut self,
         commit: &LoggedCommit,
         scope: &StatementScope<'_>,
-        sink: &mut dyn Sink,
+        sink: &mut dyn MessageSink,
     ) -> PgResult<()> {
         let Decoder { reader, plugin, table_descriptions } = self;
         let (is_transaction, mut has_begun, mut out) = (commit.xid.is_valid(), false, Vec::new());
@@ -128,7 +128,7 @@ impl Decoder {
                 if is_transaction { change.lsn } else { commit.end_lsn() },
             );
             let (origin, first) = match u8::read(values)? {
-                kind::ORIGIN => (Oid::read(values)?, u8::read(values)?),
+                kind::REPLICATION_ORIGIN => (Oid::read(values)?, u8::read(values)?),
                 kind::LEGACY_ORIGIN => (Oid::MAX, u8::read(values)?),
                 other => (0, other),
             };
@@ -164,7 +164,8 @@ impl Decoder {
                 _ => return Err(corrupt_change_error()),
             }
             let count = out.len();
-            let sink: &mut dyn Sink = if framing == Framing::OneMessage { &mut whole } else { &mut *sink };
+            let sink: &mut dyn MessageSink =
+                if framing == Framing::OneMessage { &mut whole } else { &mut *sink };
             let is_framed = framing != Framing::Never && (count > 0 || framing != Framing::UnlessEmpty);
             if is_framed && !std::mem::replace(&mut has_begun, true) {
                 sink.send(lsn, true, commit, plugin.begin(commit))?;
@@ -194,7 +195,7 @@ pub(super) fn commit_time(commit: &LoggedCommit, scope: &StatementScope<'_>) -> 
 /// A sink that collects the single message of [`Framing::OneMessage`].
 struct ConcatenatingSink(Vec<u8>);
 
-impl Sink for ConcatenatingSink {
+impl MessageSink for ConcatenatingSink {
     fn send(&mut self, _: Lsn, _: bool, _: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
         if self.0.len() + data.len() >= MAX_MESSAGE_BYTES {
             return Err(PgError::new(

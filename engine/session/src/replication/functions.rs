@@ -1,7 +1,7 @@
 //! SQL functions that manage replication slots, and those behind the slot views.
 
-use super::decoding::{Decoder, Sink};
-use super::{invalid_parameter_error, reject_two_phase, retention_bytes};
+use super::decoding::{Decoder, MessageSink};
+use super::{invalid_parameter_error, max_slot_wal_keep_bytes, reject_two_phase};
 use crate::functions::{
     FunctionTable, SrfTable, make_record, make_row, make_tuple_desc, may_see_sessions, project_declared_rows,
     session_functions, session_srfs,
@@ -147,7 +147,7 @@ struct RowSink {
     rows: StoreWriter,
 }
 
-impl Sink for RowSink {
+impl MessageSink for RowSink {
     fn send(&mut self, lsn: Lsn, _: bool, commit: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
         let data = match self.is_binary {
             true => Datum::Bytea(data.into()),
@@ -213,7 +213,7 @@ fn plugin_options(array: &Datum) -> PgResult<Options> {
 
 /// `pg_get_replication_slots`. A slot does not hold back the removal of row versions, so it has no `xmin`.
 fn pg_get_replication_slots(env: &Env<'_>, context: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let limit = retention_bytes(&env.tx.settings.borrow());
+    let limit = max_slot_wal_keep_bytes(&env.tx.settings.borrow());
     let rows = env.session_info.shared.engine.txns().replication_slots().into_iter().map(|slot| {
         let room = limit.zip(slot.retained_bytes).map(|(limit, retained)| limit as i64 - retained as i64);
         make_record([

@@ -5,10 +5,10 @@ use super::{check_no_duplicate_options, invalid_parameter_error, parse_boolean_o
 use bytes::BufMut;
 use redoubt_analyze::TableShape;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{Relations, RowEvaluator};
+use redoubt_exec::{RowEvaluator, SessionInterface};
 use redoubt_functions::{Attribute, Datum, Encoding, Env, Oid, TupleDesc, builtin_type, io};
 use redoubt_page::Lsn;
-use redoubt_sql::replication::{Options, origin_is_none};
+use redoubt_sql::replication::{Options, requests_local_changes_only};
 use redoubt_statement::change_log::format::{
     Column, Description, Membership, Message, RowChange, Table, Truncation, corrupt_change_error,
 };
@@ -23,7 +23,7 @@ struct PgOutput {
     publications: Vec<String>,
     sends_binary: bool,
     sends_messages: bool,
-    is_only_local: bool,
+    only_local_changes: bool,
     encoding: Encoding,
     tables: FxHashMap<Oid, PublishedTable>,
 }
@@ -45,7 +45,7 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
     check_no_duplicate_options(options)?;
     let (mut version, mut publications, mut sends_binary, mut sends_messages, mut streams) =
         (0, Vec::new(), false, false, false);
-    let (mut is_only_local, mut is_parallel, newest) =
+    let (mut only_local_changes, mut is_parallel, newest) =
         (false, false, Behavior::ParallelStreaming.choose(4, 3));
     for (name, value) in options {
         let text = value.as_deref().unwrap_or_default();
@@ -64,7 +64,9 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
                 is_parallel = true
             }
             "streaming" => streams = parse_boolean_option(name, value)?,
-            "origin" if Behavior::OriginFilter.is_on() => is_only_local = origin_is_none(text)?,
+            "origin" if Behavior::OriginFilter.is_on() => {
+                only_local_changes = requests_local_changes_only(text)?
+            }
             "two_phase" => reject_two_phase(parse_boolean_option(name, value)?)?,
             _ => return Err(invalid_parameter_error(format!("unrecognized pgoutput option: {name}"))),
         }
@@ -95,7 +97,7 @@ pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<B
         publications,
         sends_binary,
         sends_messages,
-        is_only_local,
+        only_local_changes,
         encoding,
         tables: FxHashMap::default(),
     }))
@@ -107,7 +109,7 @@ impl Plugin for PgOutput {
     }
 
     fn accepts_change(&mut self, position: &ChangeInfo<'_>, _: &StatementScope<'_>) -> PgResult<bool> {
-        Ok(position.origin == 0 || !self.is_only_local)
+        Ok(position.origin == 0 || !self.only_local_changes)
     }
 
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {
@@ -236,7 +238,7 @@ impl Plugin for PgOutput {
         self.sends_messages.then(|| {
             let mut out = vec![b'M', is_transactional.into()];
             out.put_u64(lsn.get());
-            put_name(&mut out, &message.prefix, self.encoding);
+            put_cstring(&mut out, &message.prefix, self.encoding);
             out.put_u32(message.content.len() as u32);
             out.put_slice(&message.content);
             out
@@ -310,8 +312,8 @@ impl PublishedTable {
         let named = |kind, oid, schema: &str, name: &str| {
             let mut message = vec![kind];
             message.put_u32(oid);
-            put_name(&mut message, if schema == "pg_catalog" { "" } else { schema }, encoding);
-            put_name(&mut message, name, encoding);
+            put_cstring(&mut message, if schema == "pg_catalog" { "" } else { schema }, encoding);
+            put_cstring(&mut message, name, encoding);
             message
         };
         let mut relation =
@@ -323,7 +325,7 @@ impl PublishedTable {
                 column.user_type.iter().map(|user| named(b'Y', column.type_oid, &user.schema, &user.name)),
             );
             relation.put_u8(column.is_key.into());
-            put_name(&mut relation, &column.name, encoding);
+            put_cstring(&mut relation, &column.name, encoding);
             relation.put_u32(column.type_oid);
             relation.put_i32(column.typmod);
         }
@@ -331,7 +333,7 @@ impl PublishedTable {
     }
 }
 
-fn put_name(out: &mut Vec<u8>, name: &str, encoding: Encoding) {
+fn put_cstring(out: &mut Vec<u8>, name: &str, encoding: Encoding) {
     out.extend(encoding.encode_lossy(name));
     out.put_u8(0);
 }
@@ -355,7 +357,7 @@ fn put_value(
         io::send(value, column.type_oid, env, out)?;
     } else {
         io::output(value, logged_type(column), env, out)?;
-        encoding.encode_tail(out, start)?;
+        encoding.encode_tail_in_place(out, start)?;
     }
     let length = (out.len() - start) as u32;
     out[start - 4..start].copy_from_slice(&length.to_be_bytes());

@@ -1,7 +1,7 @@
 //! START_REPLICATION: streams commits as they become durable, and advances the slot when the client confirms them.
 
-use super::decoding::{Decoder, Sink};
-use super::lag::LagTracker;
+use super::decoding::{Decoder, MessageSink};
+use super::lag::ReplicationLagTracker;
 use crate::session::Session;
 use bytes::{Buf, BufMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -36,10 +36,10 @@ struct WalSender<'a> {
     client: &'a mut dyn Client,
     slot: AcquiredSlot,
     progress: WalSenderProgress,
-    lags: [LagTracker; 3],
+    lags: [ReplicationLagTracker; 3],
     timeout: Option<Duration>,
-    last_poll: Instant,
-    last_reply: Instant,
+    last_poll_at: Instant,
+    last_reply_at: Instant,
     has_requested_reply: bool,
     /// Whether the client has ended its half of the stream.
     has_client_finished: bool,
@@ -72,8 +72,8 @@ pub(super) fn stream_changes(
         progress,
         lags: Default::default(),
         timeout,
-        last_poll: now,
-        last_reply: now,
+        last_poll_at: now,
+        last_reply_at: now,
         has_requested_reply: false,
         has_client_finished: false,
     }
@@ -135,17 +135,17 @@ impl WalSender<'_> {
             CopyReadResult::Done | CopyReadResult::Failed(_) => self.has_client_finished = true,
             CopyReadResult::Interrupted => {}
         }
-        self.last_poll = Instant::now();
+        self.last_poll_at = Instant::now();
         self.session.info.backend.check_for_interrupts()?;
-        let Some(timeout) = self.timeout.filter(|timeout| self.last_reply.elapsed() > *timeout / 2) else {
+        let Some(timeout) = self.timeout.filter(|timeout| self.last_reply_at.elapsed() > *timeout / 2) else {
             return Ok(());
         };
         if !std::mem::replace(&mut self.has_requested_reply, true) {
             // The client's time to reply starts now, regardless of how long the sender was busy.
-            self.last_reply = self.last_poll - timeout / 2;
+            self.last_reply_at = self.last_poll_at - timeout / 2;
             return self.send_keepalive(true);
         }
-        if self.last_reply.elapsed() > timeout {
+        if self.last_reply_at.elapsed() > timeout {
             let message = "terminating walsender process due to replication timeout";
             return Err(PgError::report(Severity::Fatal, code::CONNECTION_EXCEPTION, message));
         }
@@ -155,7 +155,7 @@ impl WalSender<'_> {
     fn process_replies(&mut self, mut data: &[u8]) -> PgResult<()> {
         const STATUS_UPDATE_BYTES: usize = 33;
         const STANDBY_FEEDBACK_BYTES: usize = 24;
-        (self.last_reply, self.has_requested_reply) = (Instant::now(), false);
+        (self.last_reply_at, self.has_requested_reply) = (Instant::now(), false);
         let mut wants_reply = false;
         while data.has_remaining() {
             match data.get_u8() {
@@ -194,14 +194,14 @@ impl WalSender<'_> {
     }
 }
 
-impl Sink for WalSender<'_> {
+impl MessageSink for WalSender<'_> {
     fn send(&mut self, lsn: Lsn, is_last: bool, _: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
         let lsn = if is_last { lsn.get() } else { 0 }.to_be_bytes();
         self.client.copy_data(&[&b"w"[..], &lsn, &lsn, &now_us().to_be_bytes(), &data].concat())
     }
 
     fn on_progress(&mut self) -> PgResult<()> {
-        if self.has_client_finished || self.last_poll.elapsed() < POLL_INTERVAL {
+        if self.has_client_finished || self.last_poll_at.elapsed() < POLL_INTERVAL {
             Ok(())
         } else {
             self.poll_client(Duration::ZERO)

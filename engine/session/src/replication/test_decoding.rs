@@ -18,7 +18,7 @@ struct TestDecoding {
     hides_xids: bool,
     shows_time: bool,
     is_binary: bool,
-    is_only_local: bool,
+    only_local_changes: bool,
     tables: FxHashMap<Oid, Table>,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<d
             // These options have no effect: empty transactions are not in the log, and no transaction is sent before it
             // has committed.
             "skip-empty-xacts" | "stream-changes" => drop(parse_boolean_option(name, value)?),
-            "only-local" => plugin.is_only_local = parse_boolean_option(name, value)?,
+            "only-local" => plugin.only_local_changes = parse_boolean_option(name, value)?,
             "include-rewrites" if !parse_boolean_option(name, value)? => {}
             "include-rewrites" => {
                 return Err(redoubt_error::PgError::unsupported(format!(
@@ -62,7 +62,7 @@ impl Plugin for TestDecoding {
     }
 
     fn accepts_change(&mut self, position: &ChangeInfo<'_>, _: &StatementScope<'_>) -> PgResult<bool> {
-        Ok(position.origin == 0 || !self.is_only_local)
+        Ok(position.origin == 0 || !self.only_local_changes)
     }
 
     fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {

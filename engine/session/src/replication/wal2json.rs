@@ -6,7 +6,7 @@ mod options;
 
 use super::decoding::{ChangeInfo, Framing, Plugin, commit_time};
 use columns::{ColumnListKind, ColumnWriter};
-use json::{JsonMembers, Layout, quote_json_string};
+use json::{JsonLayout, JsonMembers, quote_json_string};
 use options::JsonOptions;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -22,7 +22,7 @@ use std::cell::Cell;
 
 struct Wal2Json {
     options: JsonOptions,
-    layout: Layout,
+    layout: JsonLayout,
     /// The tables that pass the options' filters.
     tables: FxHashMap<Oid, (Table, Vec<ColumnDetails>)>,
     /// The LSN of the commit that is being decoded. The next field holds that commit's JSON members, as selected by the
@@ -37,7 +37,11 @@ struct Wal2Json {
 pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
     let options = JsonOptions::read(options)?;
     Ok(Box::new(Wal2Json {
-        layout: if options.is_pretty && !options.is_version_2 { Layout::PRETTY } else { Layout::COMPACT },
+        layout: if options.is_pretty && !options.is_version_2 {
+            JsonLayout::PRETTY
+        } else {
+            JsonLayout::COMPACT
+        },
         options,
         tables: FxHashMap::default(),
         commit_lsn: None,
@@ -62,7 +66,7 @@ impl Plugin for Wal2Json {
 
     fn accepts_change(&mut self, position: &ChangeInfo<'_>, scope: &StatementScope<'_>) -> PgResult<bool> {
         let (&ChangeInfo { commit, lsn, origin }, include) = (position, &self.options.include);
-        if origin != 0 && self.options.filtered_origins.contains(&origin) {
+        if origin != 0 && self.options.excluded_origins.contains(&origin) {
             return Ok(false);
         }
         self.change_lsn = lsn;
@@ -120,7 +124,8 @@ impl Plugin for Wal2Json {
         out: &mut Vec<Vec<u8>>,
     ) -> PgResult<()> {
         let (RowChange { table, old, new, action }, options) = (change, &self.options);
-        let Some((table, details)) = self.tables.get(&table).filter(|_| options.actions.contains(&action))
+        let Some((table, details)) =
+            self.tables.get(&table).filter(|_| options.action_letters.contains(&action))
         else {
             return Ok(());
         };
@@ -151,7 +156,7 @@ impl Plugin for Wal2Json {
     }
 
     fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
-        if self.options.is_version_2 && self.options.actions.contains(&b'T') {
+        if self.options.is_version_2 && self.options.action_letters.contains(&b'T') {
             let tables = change.tables.iter().filter_map(|oid| self.tables.get(oid));
             out.extend(tables.map(|(table, _)| self.format_change(&self.leading_table_members(b'T', table))));
         }

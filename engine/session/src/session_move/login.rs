@@ -61,7 +61,7 @@ impl MovedLogin {
             statement_timestamp_us: _,
         } = facts;
         // The names are stored as settings. Whether the current user is a superuser is looked up again.
-        let Users { session_user_oid, user_oid, session_user: _, current_user: _, superuser: _ } =
+        let Users { session_user_oid, user_oid, session_user: _, current_user: _, is_superuser: _ } =
             *users.borrow();
         Self {
             parameters: parameters.to_vec(),

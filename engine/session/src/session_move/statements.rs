@@ -72,7 +72,7 @@ impl MovedStatement {
             from_sql: *from_sql,
             generic_plans: generic_plans.load(Ordering::Relaxed),
             custom_plans: custom_plans.load(Ordering::Relaxed),
-            constants: analysis.as_ref().and_then(|analysis| analysis.export_for_move(formats)),
+            constants: analysis.as_ref().and_then(|analysis| analysis.constant_settings_for_move(formats)),
         }
     }
 

@@ -56,7 +56,7 @@ struct TargetTable {
 type Row = Vec<Option<Datum>>;
 
 #[derive(Default)]
-struct Parameters {
+struct BoundParameters {
     types: Vec<Oid>,
     values: Vec<Datum>,
 }
@@ -143,7 +143,7 @@ impl TableMap {
         for _ in 0..count {
             let Some(target) = self.target_table(tx, message.u32()?, final_lsn)? else { continue };
             with_apply_role(tx, &target.relation, run_as_owner, || Ok(()))?;
-            names.push(target.name_with_only());
+            names.push(target.sql_name_with_only());
             tables.push(target.relation.clone());
         }
         let sql = format!(
@@ -256,7 +256,7 @@ impl TargetTable {
         action: u8,
         mut message: MessageReader<'_>,
     ) -> PgResult<u64> {
-        let (scope, mut parameters) = (StatementScope::current(tx)?, Parameters::default());
+        let (scope, mut parameters) = (StatementScope::current(tx)?, BoundParameters::default());
         let first = self.read_row(&scope, &mut message)?;
         let sql = match action {
             b'I' => self.insert_sql(
@@ -269,7 +269,7 @@ impl TargetTable {
             b'D' => {
                 format!(
                     "DELETE FROM {} WHERE {}",
-                    self.name_with_only(),
+                    self.sql_name_with_only(),
                     self.identity_condition(&first, &mut parameters)?
                 )
             }
@@ -280,7 +280,7 @@ impl TargetTable {
         parameters.run(tx, &sql)
     }
 
-    fn name_with_only(&self) -> String {
+    fn sql_name_with_only(&self) -> String {
         format!("{}{}", if self.relation.kind == 'r' { "ONLY " } else { "" }, self.name)
     }
 
@@ -326,7 +326,7 @@ impl TargetTable {
     }
 
     /// Returns a WHERE condition that matches one row with the same replica identity as `row`.
-    fn identity_condition(&self, row: &Row, parameters: &mut Parameters) -> PgResult<String> {
+    fn identity_condition(&self, row: &Row, parameters: &mut BoundParameters) -> PgResult<String> {
         if self.key_columns.is_empty() || self.key_columns.iter().any(|(at, _)| row[*at].is_none()) {
             let message = format!("publisher did not send the replica identity of relation {}", self.name);
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -346,13 +346,13 @@ impl TargetTable {
         }
         Ok(format!(
             "{tests} AND ctid = (SELECT ctid FROM {} WHERE {tests} LIMIT 1 FOR UPDATE)",
-            self.name_with_only()
+            self.sql_name_with_only()
         ))
     }
 
     fn update(&self, scope: &StatementScope<'_>, old: &Row, new: &Row) -> PgResult<u64> {
-        let mut parameters = Parameters::default();
-        let (table, found) = (self.name_with_only(), self.identity_condition(old, &mut parameters)?);
+        let mut parameters = BoundParameters::default();
+        let (table, found) = (self.sql_name_with_only(), self.identity_condition(old, &mut parameters)?);
         let sent = self.columns.iter().zip(new).filter(|(_, value)| value.is_some());
         let sent: Vec<_> = sent.map(|(column, value)| (column, parameters.add(column, value))).collect();
         let pairs = |is_always| {
@@ -387,7 +387,7 @@ impl TargetTable {
     }
 }
 
-impl Parameters {
+impl BoundParameters {
     fn add(&mut self, column: &Attribute, value: &Option<Datum>) -> String {
         self.types.push(column.type_oid);
         self.values.push(value.clone().unwrap_or(Datum::Null));

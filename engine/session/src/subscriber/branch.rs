@@ -2,7 +2,7 @@
 //! the publishers have not been rewound. A publisher's slot sends each change only once, so each branch would silently
 //! miss the changes sent to the other.
 
-use super::worker::{SubscriptionDefinition, change_row};
+use super::worker::{SubscriptionDefinition, update_subscription_row};
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_catalog::rows::PgSubscription;
@@ -86,7 +86,7 @@ pub(super) fn resume(
     }
     session.begin_work();
     if SubscriptionDefinition::read(session, row.oid)?.is_some_and(|now| now.row == *row) {
-        change_row(session, row.oid, |row| row.subskiplsn = 0)?;
+        update_subscription_row(session, row.oid, |row| row.subskiplsn = 0)?;
         // Commit the cleared skip LSN first. If a crash left it set, it would skip a transaction that begins exactly
         // there.
         session.commit()?;

@@ -13,7 +13,7 @@ use redoubt_commands::remote::{
 };
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid, timestamp};
-use redoubt_sql::replication::{format_lsn, origin_is_none};
+use redoubt_sql::replication::{format_lsn, requests_local_changes_only};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{CommitOrigin, LockMode};
@@ -78,7 +78,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     if SubscriptionDefinition::read(&session, row.oid)?
         .is_some_and(|definition| definition.row.subdisableonerr)
     {
-        change_row(&session, row.oid, |row| row.subenabled = false)?;
+        update_subscription_row(&session, row.oid, |row| row.subenabled = false)?;
         session.commit()?;
         tracing::warn!(subscription = &*row.subname, "it has been disabled because of an error");
     }
@@ -139,7 +139,7 @@ fn replicate(
         format_lsn(applied_lsn),
         if row.subbinary && remote.major_version >= 14 { ", binary 'true'" } else { "" },
     );
-    let origin = if origin_is_none(&row.suborigin)? { ", origin 'none'" } else { "" };
+    let origin = if requests_local_changes_only(&row.suborigin)? { ", origin 'none'" } else { "" };
     let publisher_lsn = branch::publisher_lsn(&mut remote)?;
     remote.query(&format!("START_REPLICATION SLOT {slot} LOGICAL {start} (proto_version '1', publication_names '{names}'{binary}{origin})"))?;
     // Check only after the publisher has made its own check, whose result a Redoubt slot records.
@@ -158,7 +158,7 @@ fn replicate(
         last_feedback,
         applied_transaction_count: 0,
     };
-    let outcome = stream.follow();
+    let outcome = stream.follow_stream();
     *failed_table = stream.tables.failed_table();
     outcome.map_err(|error| match stream.final_lsn {
         Some(lsn) => error.context(format!(
@@ -195,7 +195,7 @@ impl SubscriptionDefinition {
     }
 }
 
-pub(super) fn change_row(
+pub(super) fn update_subscription_row(
     session: &Session,
     oid: Oid,
     change: impl FnOnce(&mut PgSubscription),
@@ -222,7 +222,7 @@ struct ApplyStream<'a> {
 }
 
 impl ApplyStream<'_> {
-    fn follow(&mut self) -> PgResult<()> {
+    fn follow_stream(&mut self) -> PgResult<()> {
         let (mut heard, mut has_asked) = (Instant::now(), false);
         loop {
             let has_message =
@@ -332,7 +332,7 @@ impl ApplyStream<'_> {
     fn end_transaction(&mut self, final_lsn: u64, end_lsn: u64) -> PgResult<()> {
         let row = &mut self.definition.row;
         if (1..=final_lsn).contains(&row.subskiplsn) {
-            change_row(self.session, row.oid, |row| row.subskiplsn = 0)?;
+            update_subscription_row(self.session, row.oid, |row| row.subskiplsn = 0)?;
             row.subskiplsn = 0;
         }
         (self.uncommitted_lsn, self.applied_transaction_count) =

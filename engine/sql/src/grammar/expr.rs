@@ -37,7 +37,7 @@ impl Cursor<'_> {
             let before = std::mem::take(&mut c.expr_height);
             let left = c.parse_prefix_expr(mode)?;
             c.expr_height += 1;
-            let expr = c.continue_infix(left, level, mode)?;
+            let expr = c.parse_infix_rest(left, level, mode)?;
             c.expr_height = c.expr_height.max(before);
             Ok(expr)
         })
@@ -45,7 +45,7 @@ impl Cursor<'_> {
 
     /// Parses the rest of an expression whose first operand has been parsed. `self.expr_height` is the height of that
     /// operand on entry, and of the whole expression on return.
-    pub(crate) fn continue_infix(
+    pub(crate) fn parse_infix_rest(
         &mut self,
         mut left: Expr,
         level: Precedence,
@@ -128,7 +128,7 @@ impl Cursor<'_> {
             }
             Precedence::Is => self.parse_is_test(left, pos, mode),
             Precedence::Between => self.parse_like_between_or_in(left, pos),
-            Precedence::At => {
+            Precedence::AtTimeZone => {
                 if self.eat_seq(&["at", "local"]) {
                     return Ok((
                         Expr::Call(Box::new(FuncCall::in_pg_catalog("timezone", vec![left], pos))),
@@ -136,7 +136,7 @@ impl Cursor<'_> {
                     ));
                 }
                 self.expect_seq(&["at", "time", "zone"])?;
-                let zone = self.parse_expr_with_precedence(Precedence::At.next_higher(), mode)?;
+                let zone = self.parse_expr_with_precedence(Precedence::AtTimeZone.next_higher(), mode)?;
                 let call = FuncCall::in_pg_catalog("timezone", vec![zone, left], pos);
                 Ok((Expr::Call(Box::new(call)), true))
             }

@@ -107,7 +107,7 @@ impl Cursor<'_> {
                 self.parse_overlaps(Expr::Row { fields, explicit: false, pos }, ExprMode::Full)?
             }
         };
-        self.continue_infix(operand, Precedence::Or, ExprMode::Full)
+        self.parse_infix_rest(operand, Precedence::Or, ExprMode::Full)
     }
 
     fn parse_rest_of_list(&mut self, first: Expr) -> PgResult<ParenContents> {

@@ -128,8 +128,8 @@ impl Cursor<'_> {
         let constant = self.eat("constant");
         let data_type = self.parse_declared_type()?;
         let collation = if self.eat("collate") { Some(self.parse_any_name()?) } else { None };
-        let not_null = if self.at("not") { Some(self.pos()) } else { None };
-        if not_null.is_some() {
+        let not_null_pos = if self.at("not") { Some(self.pos()) } else { None };
+        if not_null_pos.is_some() {
             self.expect_seq(&["not", "null"])?;
         }
         let default =
@@ -137,7 +137,7 @@ impl Cursor<'_> {
                 true => Some(self.read_expr_fragment(&[Terminator::Semicolon], ";")?),
                 false => None,
             };
-        if let (Some(pos), None) = (not_null, &default) {
+        if let (Some(pos), None) = (not_null_pos, &default) {
             let message = format!(
                 "variable \"{}\" must have a default value, since it's declared NOT NULL",
                 name.as_str()
@@ -145,7 +145,7 @@ impl Cursor<'_> {
             return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message).at(Some(pos)));
         }
         self.expect_token(&Token::SemiColon)?;
-        let kind = DeclarationKind::Variable { constant, data_type, collation, not_null, default };
+        let kind = DeclarationKind::Variable { constant, data_type, collation, not_null_pos, default };
         Ok(Declaration { name, line, kind })
     }
 

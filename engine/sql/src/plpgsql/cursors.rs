@@ -21,7 +21,7 @@ impl Cursor<'_> {
             Ok(Argument {
                 name,
                 value: c.read_expr_fragment(&[Terminator::Comma, Terminator::Rparen], ",\" or \")")?,
-                end: c.pos(),
+                end_pos: c.pos(),
             })
         })?;
         self.expect_rparen()?;

@@ -26,7 +26,7 @@ pub fn parse_as_select(text: &str, from: usize) -> PgResult<Statement> {
 }
 
 /// The distinct names and parameters in a text, case-folded by the lexer. Parameters appear as `$1`.
-pub fn distinct_names(text: &str) -> Vec<String> {
+pub fn distinct_identifiers(text: &str) -> Vec<String> {
     let mut found: Vec<String> = Vec::new();
     for token in lex(text).tokens {
         let word = match token.token {

@@ -30,11 +30,11 @@ impl Cursor<'_> {
             }
             _ => {
                 let targets = self.parse_target_variables()?;
-                let slice = if self.eat("slice") { self.parse_integer()? } else { 0 };
+                let slice_dimensions = if self.eat("slice") { self.parse_integer()? } else { 0 };
                 self.expect_seq(&["in", "array"])?;
                 let array = self.read_expr_fragment(&[Terminator::Word("loop")], "LOOP")?;
                 let body = self.parse_loop_body(label.as_ref())?;
-                Ok(K::Foreach { label, targets, slice, array, body })
+                Ok(K::Foreach { label, targets, slice_dimensions, array, body })
             }
         }
     }

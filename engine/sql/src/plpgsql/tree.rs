@@ -81,7 +81,7 @@ pub enum DeclarationKind {
         constant: bool,
         data_type: DeclaredType,
         collation: Option<crate::tree::ObjectName>,
-        not_null: Option<usize>,
+        not_null_pos: Option<usize>,
         default: Option<Fragment>,
     },
     /// An alias declaration: `name ALIAS FOR other`.
@@ -209,7 +209,7 @@ pub enum StatementKind {
     Foreach {
         label: Option<Ident>,
         targets: Vec<VariableRef>,
-        slice: i32,
+        slice_dimensions: i32,
         array: Fragment,
         body: Vec<Statement>,
     },
@@ -272,7 +272,7 @@ pub struct Argument {
     pub name: Option<Ident>,
     pub value: Fragment,
     /// Position of the comma or parenthesis after the argument.
-    pub end: usize,
+    pub end_pos: usize,
 }
 
 /// The query source of an OPEN statement.

@@ -156,7 +156,7 @@ pub enum Expr {
     Call(Box<FuncCall>),
     /// An SQL/JSON expression.
     Json(Box<super::JsonExpr>),
-    /// A cast, written as `CAST(x AS t)`, `x::t` or `t 'literal'`.
+    /// A cast, written as `CAST(x AS t)`, `x::type_or_func` or `t 'literal'`.
     Cast {
         arg: Box<Expr>,
         type_name: Box<TypeName>,

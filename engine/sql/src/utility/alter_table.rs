@@ -9,7 +9,7 @@ use sqlparser::tokenizer::Token;
 impl Cursor<'_> {
     /// Parses the commands of ALTER TABLE: a list of one or more, or a single ATTACH or DETACH PARTITION.
     pub(super) fn parse_alter_table_commands(&mut self) -> PgResult<Vec<AlterTableCommand>> {
-        if self.eat_phrase(&["attach", "partition"])? {
+        if self.eat_first_expect_rest(&["attach", "partition"])? {
             let partition = self.parse_qualified_name()?;
             // ALTER INDEX ... ATTACH PARTITION has no bound.
             let bound = match self.at_any(&["for", "default"]) {
@@ -18,7 +18,7 @@ impl Cursor<'_> {
             };
             return Ok(vec![AlterTableCommand::AttachPartition { partition, bound }]);
         }
-        if self.eat_phrase(&["detach", "partition"])? {
+        if self.eat_first_expect_rest(&["detach", "partition"])? {
             let partition = self.parse_qualified_name()?;
             let concurrently = self.eat("concurrently");
             let finalize = !concurrently && self.eat("finalize");

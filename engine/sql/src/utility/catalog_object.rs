@@ -46,9 +46,9 @@ impl Cursor<'_> {
     }
 
     fn parse_rule_action(&mut self) -> PgResult<Statement> {
-        const LEADING_KEYWORDS: &[&str] =
+        const RULE_ACTION_KEYWORDS: &[&str] =
             &["select", "values", "table", "with", "insert", "update", "delete", "notify"];
-        if self.at_any(LEADING_KEYWORDS) || *self.peek() == Token::LParen {
+        if self.at_any(RULE_ACTION_KEYWORDS) || *self.peek() == Token::LParen {
             self.parse_statement()
         } else {
             self.fail_unexpected()
@@ -166,7 +166,8 @@ impl Cursor<'_> {
         }
         self.expect_seq(&["all", "in", "tablespace"])?;
         let from = self.parse_col_id()?;
-        let owners = if self.eat_phrase(&["owned", "by"])? { self.parse_role_list()? } else { Vec::new() };
+        let owners =
+            if self.eat_first_expect_rest(&["owned", "by"])? { self.parse_role_list()? } else { Vec::new() };
         self.expect_seq(&["set", "tablespace"])?;
         Ok(ObjectStatement::MoveAllInTablespace {
             object,

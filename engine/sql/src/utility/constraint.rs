@@ -44,7 +44,7 @@ impl Cursor<'_> {
                 Some(kind) => {
                     let no_inherit = matches!(kind, ColumnConstraintKind::NotNull)
                         && Behavior::NamedNotNull.is_on()
-                        && self.eat_phrase(&["no", "inherit"])?;
+                        && self.eat_first_expect_rest(&["no", "inherit"])?;
                     let attributes = ConstraintAttributes { no_inherit, ..Default::default() };
                     constraints.push(ColumnConstraint { name, kind, attributes, pos });
                 }
@@ -156,7 +156,7 @@ impl Cursor<'_> {
                 self.expect_lparen()?;
                 let expr = self.parse_expr()?;
                 self.expect_rparen()?;
-                K::Check { expr, no_inherit: self.eat_phrase(&["no", "inherit"])? }
+                K::Check { expr, no_inherit: self.eat_first_expect_rest(&["no", "inherit"])? }
             }
             Some("generated") => self.parse_generated_constraint()?,
             Some("unique") => {
@@ -225,7 +225,7 @@ impl Cursor<'_> {
             }
             false => Vec::new(),
         };
-        let tablespace = match self.eat_phrase(&["using", "index", "tablespace"])? {
+        let tablespace = match self.eat_first_expect_rest(&["using", "index", "tablespace"])? {
             true => Some(self.parse_col_id()?),
             false => None,
         };
@@ -340,7 +340,7 @@ impl Cursor<'_> {
         use TableConstraintKind as K;
         let pos = self.pos();
         let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
-        let word = match Behavior::NamedNotNull.is_on() && self.eat_phrase(&["not", "null"])? {
+        let word = match Behavior::NamedNotNull.is_on() && self.eat_first_expect_rest(&["not", "null"])? {
             true => "not",
             false => self.expect_one_of(&["check", "unique", "primary", "foreign", "exclude"])?,
         };
@@ -396,7 +396,7 @@ impl Cursor<'_> {
         }
         let pos = self.pos();
         let name = if self.eat("constraint") { Some(self.parse_col_id()?) } else { None };
-        if self.eat_phrase(&["not", "null"])? {
+        if self.eat_first_expect_rest(&["not", "null"])? {
             self.parse_restricted_attributes("NOT NULL", &[])?;
             return Ok(AlterDomainCommand::AddNotNull(name));
         }
@@ -440,13 +440,14 @@ impl Cursor<'_> {
 
     /// Parses the key of a UNIQUE or PRIMARY KEY constraint: `(columns) INCLUDE ...` or `USING INDEX name`.
     fn parse_key_columns(&mut self) -> PgResult<(Vec<Ident>, IndexConstraint)> {
-        if self.eat_phrase(&["using", "index"])? {
+        if self.eat_first_expect_rest(&["using", "index"])? {
             let existing_index = Some(self.parse_col_id()?);
             return Ok((Vec::new(), IndexConstraint { existing_index, ..IndexConstraint::default() }));
         }
         self.expect_lparen()?;
         let columns = self.parse_comma_list(Self::parse_col_id)?;
-        let without_overlaps = Behavior::TemporalKeys.is_on() && self.eat_phrase(&["without", "overlaps"])?;
+        let without_overlaps =
+            Behavior::TemporalKeys.is_on() && self.eat_first_expect_rest(&["without", "overlaps"])?;
         self.expect_rparen()?;
         let include = if self.eat("include") { self.parse_column_list()? } else { Vec::new() };
         Ok((columns, IndexConstraint { include, without_overlaps, ..self.parse_index_parameters()? }))
@@ -502,7 +503,7 @@ impl Cursor<'_> {
             } else if self.eat("initially") {
                 found.initially_deferred =
                     Some(self.expect_one_of(&["immediate", "deferred"])? == "deferred");
-            } else if self.eat_phrase(&["no", "inherit"])? {
+            } else if self.eat_first_expect_rest(&["no", "inherit"])? {
                 found.no_inherit = true;
             } else {
                 break;

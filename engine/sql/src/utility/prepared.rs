@@ -109,10 +109,10 @@ impl Cursor<'_> {
                 _ => break,
             }
         }
-        let hold = if self.eat_phrase(&["with", "hold"])? {
+        let hold = if self.eat_first_expect_rest(&["with", "hold"])? {
             true
         } else {
-            self.eat_phrase(&["without", "hold"])?;
+            self.eat_first_expect_rest(&["without", "hold"])?;
             false
         };
         self.expect("for")?;

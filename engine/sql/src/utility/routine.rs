@@ -56,7 +56,7 @@ impl Cursor<'_> {
         if self.at("return") {
             self.parse_body_statement(&mut body)?;
         } else {
-            if !self.eat_phrase(&["begin", "atomic"])? {
+            if !self.eat_first_expect_rest(&["begin", "atomic"])? {
                 return Ok(None);
             }
             body.is_atomic = true;

@@ -5,7 +5,7 @@ use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
-const OPTION_KEYWORDS: &[&str] = &[
+const SEQUENCE_OPTION_KEYWORDS: &[&str] = &[
     "as",
     "cache",
     "cycle",
@@ -23,7 +23,7 @@ impl Cursor<'_> {
     /// Parses zero or more sequence options.
     pub(super) fn parse_sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
         let mut options = Vec::new();
-        while self.at_any(OPTION_KEYWORDS) {
+        while self.at_any(SEQUENCE_OPTION_KEYWORDS) {
             options.push(self.parse_sequence_option()?);
         }
         Ok(options)

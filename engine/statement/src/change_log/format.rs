@@ -68,9 +68,9 @@ pub mod kind {
     pub const MESSAGE: u8 = b'M';
     /// The change kind that marks a change as made by a replication origin. It is followed by the OID of the origin or
     /// subscription, and then by the change itself, which starts with its own kind.
-    pub const ORIGIN: u8 = b'G';
+    pub const REPLICATION_ORIGIN: u8 = b'G';
     /// The change kind that volume formats up to 4 used to mark a change as made by a replication origin. Unlike
-    /// `ORIGIN`, it is not followed by an OID.
+    /// `REPLICATION_ORIGIN`, it is not followed by an OID.
     pub const LEGACY_ORIGIN: u8 = b'O';
 }
 

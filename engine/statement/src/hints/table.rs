@@ -25,7 +25,7 @@ const HINTS_BY_QUERY_ID_SQL: &str = "SELECT hints FROM ONLY hint_plan.hints WHER
 /// The query text that the client sent, which may contain several statements, and the position of the current statement
 /// in it.
 #[derive(Clone)]
-pub(crate) struct ClientText {
+pub(crate) struct ClientQueryText {
     text: Arc<str>,
     /// A byte offset in the text that lies within the current statement.
     statement_offset: usize,
@@ -47,7 +47,7 @@ impl Transaction<'_> {
     pub fn record_statement_text(self, text: &str, statement_offset: usize) {
         if self.uses_hint_table() {
             let call_depth = self.state.call_depth.get();
-            self.state.client_text.replace(Some(ClientText {
+            self.state.client_text.replace(Some(ClientQueryText {
                 text: text.into(),
                 statement_offset,
                 call_depth,

@@ -80,8 +80,8 @@ impl EvictedPlan {
         }
         let recording = scope.catalog().start_recording();
         let planned = tx.without_notices(|| tx.plan_tracking_clock_reads(plan));
-        let allowed =
-            planned.and_then(|planned| tx.check_views_allowed(scope, &planned.plan).map(|()| planned));
+        let allowed = planned
+            .and_then(|planned| tx.check_non_system_views_allowed(scope, &planned.plan).map(|()| planned));
         let Ok(planned) = propagate_transient(allowed)? else { return Ok(None) };
         let Some(made_under) = PlanConditions::from_recording(scope, recording) else { return Ok(None) };
         let mut cached = CachedPlan::new(scope, made_under, planned).for_prepared_statement();

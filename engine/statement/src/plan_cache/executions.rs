@@ -16,7 +16,7 @@ const MAX_NODES_PER_PLAN: usize = MAX_CACHED_NODES / 4;
 
 /// The slot in which a cached plan stores its executor state between runs, so that the state is dropped with the plan.
 #[derive(Default)]
-pub(super) struct ExecutionSlot {
+pub(super) struct CachedExecutionSlot {
     /// The cached executor state. `None` while it is in use, so that a recursive call creates another one.
     idle_execution: Option<Box<Execution>>,
     conditions: Option<ExecutionConditions>,
@@ -24,7 +24,7 @@ pub(super) struct ExecutionSlot {
     /// address must not be reused for other settings.
     _settings: Weak<FormatSettings>,
     /// The number of times that `conditions` has changed.
-    generation: u64,
+    conditions_generation: u64,
 }
 
 /// Everything besides the plan that cached executor state may depend on.
@@ -40,32 +40,32 @@ struct ExecutionConditions {
 #[derive(Default)]
 pub(crate) struct ExecutionCache {
     /// The plans that may cache their executor state, keyed by the plan's address. The address stays valid because a
-    /// plan lives as long as the [`ExecutionSlot`] that stores its state.
-    by_plan: FxHashMap<usize, AdmittedPlan>,
+    /// plan lives as long as the [`CachedExecutionSlot`] that stores its state.
+    by_plan: FxHashMap<usize, PlanWithCachedState>,
     total_node_count: usize,
     eviction_count: usize,
 }
 
-struct AdmittedPlan {
-    slot: Weak<Mutex<ExecutionSlot>>,
+struct PlanWithCachedState {
+    slot: Weak<Mutex<CachedExecutionSlot>>,
     node_count: usize,
 }
 
 impl ExecutionCache {
     /// Allows a plan to cache its executor state between runs, evicting the state of other plans if necessary.
     #[inline]
-    pub(super) fn admit(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<ExecutionSlot>>) {
+    pub(super) fn admit(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<CachedExecutionSlot>>) {
         if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_PER_PLAN {
             self.insert(
                 Arc::as_ptr(plan).addr(),
-                AdmittedPlan { slot: Arc::downgrade(slot), node_count: plan.nodes.len() },
+                PlanWithCachedState { slot: Arc::downgrade(slot), node_count: plan.nodes.len() },
             );
         }
     }
 
     /// Adds a plan, evicting others in arbitrary order. If the oldest were evicted first, statements that run in a
     /// cycle would each lose their cached executor state just before needing it.
-    fn insert(&mut self, address: usize, new: AdmittedPlan) {
+    fn insert(&mut self, address: usize, new: PlanWithCachedState) {
         self.evict(address);
         if self.total_node_count + new.node_count > MAX_CACHED_NODES {
             let gone = self.by_plan.extract_if(|_, old| old.slot.strong_count() == 0);
@@ -89,7 +89,7 @@ impl ExecutionCache {
         }
     }
 
-    fn slot_for_plan(&self, plan: &Arc<Plan>) -> Option<Arc<Mutex<ExecutionSlot>>> {
+    fn slot_for_plan(&self, plan: &Arc<Plan>) -> Option<Arc<Mutex<CachedExecutionSlot>>> {
         self.by_plan.get(&Arc::as_ptr(plan).addr())?.slot.upgrade()
     }
 }
@@ -105,18 +105,18 @@ impl StatementScope<'_> {
             let mut slot = slot.lock();
             if slot.conditions != now {
                 let _settings = Arc::downgrade(self.tx.settings.borrow().formats());
-                *slot = ExecutionSlot {
+                *slot = CachedExecutionSlot {
                     idle_execution: None,
                     conditions: now,
                     _settings,
-                    generation: slot.generation + 1,
+                    conditions_generation: slot.conditions_generation + 1,
                 };
             }
             if let Some(mut execution) = slot.idle_execution.take() {
                 execution.set_params(params);
                 return execution;
             }
-            generation = slot.generation;
+            generation = slot.conditions_generation;
         }
         let mut execution = Box::new(Execution::new(plan.clone(), params));
         execution.cache_generation = generation;
@@ -131,7 +131,7 @@ impl StatementScope<'_> {
         };
         let mut slot = slot.lock();
         let is_current = slot.conditions.is_some() && slot.conditions == self.execution_conditions();
-        if is_current && slot.generation == execution.cache_generation && execution.reset() {
+        if is_current && slot.conditions_generation == execution.cache_generation && execution.reset() {
             slot.idle_execution = Some(execution);
         }
     }
@@ -155,9 +155,9 @@ mod tests {
     #[test]
     fn cached_node_count_is_bounded() {
         let mut kept = ExecutionCache::default();
-        let slots: Vec<Arc<Mutex<ExecutionSlot>>> = (0..1000).map(|_| Arc::default()).collect();
+        let slots: Vec<Arc<Mutex<CachedExecutionSlot>>> = (0..1000).map(|_| Arc::default()).collect();
         for (at, slot) in slots.iter().enumerate() {
-            kept.insert(at % 300, AdmittedPlan { slot: Arc::downgrade(slot), node_count: 3 });
+            kept.insert(at % 300, PlanWithCachedState { slot: Arc::downgrade(slot), node_count: 3 });
             let admitted: usize = slots.iter().map(Arc::weak_count).sum();
             assert_eq!((Arc::weak_count(slot), kept.total_node_count), (1, 3 * admitted));
             assert!(kept.total_node_count <= MAX_CACHED_NODES);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The sizes, in blocks, up to which a plan's tables may grow before the plan is invalid.
 #[derive(Default)]
 pub(super) struct TableSizeLimits {
-    tables: Box<[(Arc<Relation>, u64)]>,
+    table_limits: Box<[(Arc<Relation>, u64)]>,
     /// The partitions and inheritance children that the plan scans. They share one limit on their total size, because
     /// otherwise a plan over all of them would be rebuilt whenever any one of them grew.
     partitions: Box<[Arc<Relation>]>,
@@ -53,12 +53,12 @@ impl TableSizeLimits {
                 tables.push((storage, max_blocks));
             }
         }
-        TableSizeLimits { tables: tables.into(), partitions: partitions.into(), max_partition_blocks }
+        TableSizeLimits { table_limits: tables.into(), partitions: partitions.into(), max_partition_blocks }
     }
 
     #[inline]
     pub(super) fn are_tables_within_limits(&self) -> bool {
-        self.tables.iter().all(|(storage, max_blocks)| block_count(storage) <= *max_blocks)
+        self.table_limits.iter().all(|(storage, max_blocks)| block_count(storage) <= *max_blocks)
             && self.partitions.iter().map(|storage| block_count(storage)).sum::<u64>()
                 <= self.max_partition_blocks
     }

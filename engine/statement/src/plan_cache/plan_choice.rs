@@ -29,8 +29,8 @@ pub(super) struct CustomPlanStats {
     total_cost: f64,
     /// The number of upcoming executions that get a custom plan as a trial, even if none of those plans turns out
     /// better than the generic plan.
-    trials_left: u64,
-    executions_since_trial: u64,
+    custom_trials_left: u64,
+    executions_since_custom_trial: u64,
 }
 
 impl Default for CustomPlanStats {
@@ -38,8 +38,8 @@ impl Default for CustomPlanStats {
         CustomPlanStats {
             plan_count: 0,
             total_cost: 0.0,
-            trials_left: INITIAL_CUSTOM_PLAN_COUNT,
-            executions_since_trial: 0,
+            custom_trials_left: INITIAL_CUSTOM_PLAN_COUNT,
+            executions_since_custom_trial: 0,
         }
     }
 }
@@ -76,8 +76,8 @@ impl CachedPlan {
     pub fn is_custom_plan_trial_due(&self) -> bool {
         self.generic_cost.has_negligible_planning_cost && {
             let mut made = self.custom_plan_stats.lock();
-            made.executions_since_trial += 1;
-            made.trials_left > 0 || made.executions_since_trial >= CUSTOM_PLAN_TRIAL_INTERVAL
+            made.executions_since_custom_trial += 1;
+            made.custom_trials_left > 0 || made.executions_since_custom_trial >= CUSTOM_PLAN_TRIAL_INTERVAL
         }
     }
 
@@ -93,8 +93,9 @@ impl CachedPlan {
         let mut made = self.custom_plan_stats.lock();
         made.plan_count += 1;
         made.total_cost += custom.total_cost() + custom.planning_cost();
-        made.trials_left = if pays { CUSTOM_PLAN_TRIAL_INTERVAL } else { made.trials_left.saturating_sub(1) };
-        made.executions_since_trial = 0;
+        made.custom_trials_left =
+            if pays { CUSTOM_PLAN_TRIAL_INTERVAL } else { made.custom_trials_left.saturating_sub(1) };
+        made.executions_since_custom_trial = 0;
     }
 }
 

@@ -7,7 +7,7 @@ use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{
     DeferredEvents, ExecContext, Execution, ForeignChange, ForeignRead, ForeignScanProgress, OpenTable,
-    Relations, RowEvaluator, TriggerFiring,
+    RowEvaluator, SessionInterface, TriggerFiring,
 };
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::metadata::{ForeignKey, PgTrigger, TableWriteInfo};
@@ -15,7 +15,7 @@ use redoubt_txn::{LockMode, Snapshot};
 use std::cell::RefCell;
 use std::sync::Arc;
 
-impl Relations for StatementScope<'_> {
+impl SessionInterface for StatementScope<'_> {
     fn scan_counters(&self) -> redoubt_exec::TransactionScans {
         self.tx.state.transaction_stats.borrow().scans.clone()
     }

@@ -2,7 +2,7 @@
 
 use super::derived::DerivedSettings;
 use super::value::Value;
-use super::{Parameter, SettingSource, Settings, UndoEntry, UndoTarget, check_context};
+use super::{Parameter, SettingSource, Settings, UndoEntry, UndoTarget, check_context_allows_set};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ pub struct SavedSetting {
     target: UndoTarget,
     previous: Option<(Value, SettingSource)>,
     /// The length of the undo stack before the call.
-    undo_len: usize,
+    undo_stack_len: usize,
     derived_before_call: DerivedSettings,
     derived_during_call: DerivedSettings,
 }
@@ -38,7 +38,7 @@ impl Settings {
     /// # Errors
     /// Same as [`Settings::set`].
     pub fn set_for_call(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<SavedSetting> {
-        let (undo_len, derived_before_call) = (self.undo_stack.len(), self.derived_settings());
+        let (undo_stack_len, derived_before_call) = (self.undo_stack.len(), self.derived_settings());
         let Some(parameter) = self.assignable_parameter(name) else {
             self.set_custom(name, Some(text), true, 0)?;
             // The change is undone at the end of the call, not of the transaction, so take it off the undo stack.
@@ -48,12 +48,12 @@ impl Settings {
             return Ok(SavedSetting {
                 target,
                 previous,
-                undo_len,
+                undo_stack_len,
                 derived_during_call: derived_before_call.clone(),
                 derived_before_call,
             });
         };
-        check_context(parameter, superuser)?;
+        check_context_allows_set(parameter, superuser)?;
         if parameter.has_flag(super::Flag::NoReset) {
             let message = format!("parameter \"{name}\" cannot be set locally in functions");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -72,7 +72,7 @@ impl Settings {
         Ok(SavedSetting {
             target,
             previous,
-            undo_len,
+            undo_stack_len,
             derived_during_call: self.derived_settings(),
             derived_before_call,
         })
@@ -80,19 +80,24 @@ impl Settings {
 
     /// Restores a parameter to its previous value at the end of a call.
     pub fn end_call(&mut self, call: SavedSetting) {
-        let SavedSetting { target, previous, undo_len, derived_before_call, derived_during_call } = call;
+        let SavedSetting { target, previous, undo_stack_len, derived_before_call, derived_during_call } =
+            call;
         // A plain SET inside the function outlives the call. If it is rolled back, the caller's value must be restored.
-        if self.undo_stack.iter().skip(undo_len).any(|entry| entry.target == target && !entry.is_set_local)
+        if self
+            .undo_stack
+            .iter()
+            .skip(undo_stack_len)
+            .any(|entry| entry.target == target && !entry.is_set_local)
             && let Some(first) =
-                self.undo_stack.iter_mut().skip(undo_len).find(|entry| entry.target == target)
+                self.undo_stack.iter_mut().skip(undo_stack_len).find(|entry| entry.target == target)
         {
             first.previous = previous;
             return;
         }
         // A SET LOCAL inside the function does not outlive the call.
-        let first = undo_len.min(self.undo_stack.len());
+        let first = undo_stack_len.min(self.undo_stack.len());
         self.undo_stack.extract_if(first.., |entry| entry.target == target).for_each(drop);
-        self.restore(UndoEntry { nesting_level: 0, is_set_local: true, target, previous });
+        self.apply_undo_entry(UndoEntry { nesting_level: 0, is_set_local: true, target, previous });
         // If the call changed nothing else, restore the identical derived settings, so that the caller's plans stay
         // valid.
         if Arc::ptr_eq(&self.formats, &derived_during_call.0) {
@@ -113,7 +118,7 @@ impl Settings {
         if self.undo_stack.len() <= changes {
             return false;
         }
-        self.undo_stack.split_off(changes).into_iter().rev().for_each(|entry| self.restore(entry));
+        self.undo_stack.split_off(changes).into_iter().rev().for_each(|entry| self.apply_undo_entry(entry));
         self.refresh_derived();
         true
     }

@@ -129,8 +129,11 @@ fn match_legacy_spelling(
     text: &str,
     words: &'static [&'static str],
 ) -> Option<Value> {
-    value::parse(&Definition { kind: ParameterKind::Only(&ParameterKind::Text, words), ..*definition }, text)
-        .ok()
+    value::parse(
+        &Definition { kind: ParameterKind::RestrictedTo(&ParameterKind::Text, words), ..*definition },
+        text,
+    )
+    .ok()
 }
 
 fn check_log_destination(definition: &Definition, text: &str) -> PgResult<Value> {
@@ -204,7 +207,7 @@ pub(crate) fn invalid_value_error(definition: &Definition, text: &str) -> PgErro
     )
 }
 
-pub(super) fn check_context(parameter: Parameter, superuser: bool) -> PgResult<()> {
+pub(super) fn check_context_allows_set(parameter: Parameter, superuser: bool) -> PgResult<()> {
     let definition = parameter.definition();
     let name = definition.name;
     let (code, message) = match definition.context {
@@ -245,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loose_spellings_of_release_0_5_0_are_accepted() {
+    fn loose_value_spellings_from_release_0_5_0_are_accepted() {
         let settings = Settings::default();
         for (parameter, text, expected) in [
             (Parameter::LcMessages, "enUS.UTF8", "en_US.UTF-8"),

@@ -54,7 +54,7 @@ pub enum Unit {
     /// The value is in mebibytes.
     MB,
     /// A file's mode, which is shown in octal.
-    Mode,
+    FileMode,
 }
 
 /// A flag that gives a parameter special treatment.
@@ -120,13 +120,13 @@ pub enum ParameterKind {
     /// Text, checked by the parameter's own hook.
     Text,
     /// A parameter of the given kind that accepts only these values, because other behaviors are not implemented.
-    Only(&'static ParameterKind, &'static [&'static str]),
+    RestrictedTo(&'static ParameterKind, &'static [&'static str]),
 }
 
 impl ParameterKind {
     /// Returns the parameter's kind as PostgreSQL defines it, without Redoubt's restriction to the implemented values.
     pub fn unrestricted(self) -> ParameterKind {
-        if let ParameterKind::Only(kind, _) = self { *kind } else { self }
+        if let ParameterKind::RestrictedTo(kind, _) = self { *kind } else { self }
     }
 }
 

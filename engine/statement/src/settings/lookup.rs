@@ -67,7 +67,11 @@ mod tests {
         let (restricted, inert) = lists.split_once("## Without effect").expect("a heading");
         for Definition { name, kind, flags, .. } in DEFINITIONS {
             let quoted = format!("`{name}`");
-            assert_eq!(restricted.contains(&quoted), matches!(kind, ParameterKind::Only(..)), "{name}");
+            assert_eq!(
+                restricted.contains(&quoted),
+                matches!(kind, ParameterKind::RestrictedTo(..)),
+                "{name}"
+            );
             assert_eq!(inert.contains(&quoted), flags.contains(&Flag::Inert), "{name}");
         }
     }

@@ -46,7 +46,7 @@ impl Settings {
     }
 
     /// Returns the built-in parameter that `SHOW name` displays, or `None` if it displays a custom parameter instead.
-    pub(super) fn shown_parameter(&self, name: &str) -> Option<Parameter> {
+    pub(super) fn parameter_for_show(&self, name: &str) -> Option<Parameter> {
         self.defined_parameter(name).filter(|parameter| {
             !parameter.is_server_config_only()
                 || self

@@ -4,7 +4,7 @@
 //! values come from the server's configuration. The new instance has its own values for those, which the session adopts
 //! as it would in a reload.
 
-use super::checks::{check_context, unrecognized_parameter_error};
+use super::checks::{check_context_allows_set, unrecognized_parameter_error};
 use super::value::{Value, show_without_unit};
 use super::{Context, Flag, Parameter, SettingSource, Settings, UNSET_CUSTOM_VALUE, is_custom_name, table};
 use redoubt_error::{PgError, PgResult};
@@ -129,8 +129,8 @@ impl Settings {
                 (None, _) => self.restore_custom_parameter(setting)?,
                 // As in PostgreSQL when a library is loaded, a value that the session may not set is dropped.
                 (Some(parameter), Some((text, SettingSource::Session))) => {
-                    if let Ok(value) =
-                        check_context(parameter, superuser).and_then(|()| self.check_value(parameter, text))
+                    if let Ok(value) = check_context_allows_set(parameter, superuser)
+                        .and_then(|()| self.check_value(parameter, text))
                     {
                         self.values[parameter as usize] = (value, SettingSource::Session);
                     }

@@ -33,7 +33,7 @@ impl Settings {
             let is_mode =
                 |entry: &mut UndoEntry| entry.target == UndoTarget::Defined(Parameter::TransactionReadOnly);
             let modes: Vec<_> = self.undo_stack.extract_if(own.., is_mode).collect();
-            modes.into_iter().rev().for_each(|entry| self.restore(entry));
+            modes.into_iter().rev().for_each(|entry| self.apply_undo_entry(entry));
             for entry in &mut self.undo_stack[own..] {
                 entry.nesting_level = entry.nesting_level.min(level - 1);
             }
@@ -53,7 +53,7 @@ impl Settings {
             } else {
                 affects_plans |=
                     matches!(entry.target, UndoTarget::Defined(known) if derived::may_affect_plans(known));
-                self.restore(entry);
+                self.apply_undo_entry(entry);
             }
         }
         if affects_plans {
@@ -61,7 +61,7 @@ impl Settings {
         }
     }
 
-    pub(super) fn restore(&mut self, entry: UndoEntry) {
+    pub(super) fn apply_undo_entry(&mut self, entry: UndoEntry) {
         match (entry.target, entry.previous) {
             (UndoTarget::Defined(parameter), Some(previous)) => {
                 self.values[parameter as usize] = previous;

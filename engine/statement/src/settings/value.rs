@@ -35,14 +35,14 @@ fn parse_as_kind(definition: &Definition, kind: ParameterKind, text: &str) -> Pg
         ParameterKind::Real(min, max, unit) => parse_real(definition, text, min, max, unit),
         ParameterKind::Enum(words) => parse_enum(definition, text, words),
         ParameterKind::Text => Ok(Value::Text(text.to_string())),
-        ParameterKind::Only(kind, words) => parse_restricted(definition, *kind, text, words),
+        ParameterKind::RestrictedTo(kind, words) => parse_restricted(definition, *kind, text, words),
     }
 }
 
 /// Formats a parameter's value as `SHOW` prints it.
 pub fn show(definition: &Definition, value: &Value) -> String {
     match (value, definition.kind.unrestricted()) {
-        (Value::Int(number), ParameterKind::Int(_, _, Unit::Mode)) => format!("{number:04o}"),
+        (Value::Int(number), ParameterKind::Int(_, _, Unit::FileMode)) => format!("{number:04o}"),
         (Value::Int(number), ParameterKind::Int(_, _, unit)) => {
             format_with_unit(*number as f64, unit).unwrap_or_else(|| show_without_unit(value))
         }
@@ -93,7 +93,7 @@ const SIZE_UNITS: UnitFamily =
 /// Returns a unit's name, its family, and its size within that family.
 fn unit_info(unit: Unit) -> Option<(&'static str, UnitFamily, f64)> {
     match unit {
-        Unit::None | Unit::Mode => None,
+        Unit::None | Unit::FileMode => None,
         Unit::Ms => Some(("ms", TIME_UNITS, 1e3)),
         Unit::S => Some(("s", TIME_UNITS, 1e6)),
         Unit::Min => Some(("min", TIME_UNITS, 60e6)),
@@ -120,7 +120,7 @@ fn format_with_unit(number: f64, unit: Unit) -> Option<String> {
 /// Parses a number with an optional unit, and converts it to the parameter's own unit.
 fn parse_number(definition: &Definition, text: &str, unit: Unit) -> PgResult<f64> {
     let trimmed = text.trim();
-    if unit == Unit::Mode && trimmed.starts_with('0') {
+    if unit == Unit::FileMode && trimmed.starts_with('0') {
         return u32::from_str_radix(trimmed, 8)
             .map(f64::from)
             .map_err(|_| invalid_value_error(definition, text));

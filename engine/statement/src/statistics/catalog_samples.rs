@@ -8,7 +8,7 @@ use crate::scope::{PG_CATALOG, StatementScope};
 use parking_lot::Mutex;
 use redoubt_catalog::Relation;
 use redoubt_error::PgResult;
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::builtin_type;
 use redoubt_functions::random::Prng;
 use redoubt_plan::SampledTable;
@@ -23,7 +23,7 @@ const STATISTICS_TARGET: usize = 50;
 const SAMPLE_ROWS: usize = 3000;
 const SAMPLE_BLOCKS: usize = 512;
 /// The maximum number of cached samples, across all databases.
-const MAX_SAMPLES: usize = 1024;
+const MAX_CACHED_SAMPLES: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct CatalogSamples(Mutex<FxHashMap<TableKey, Arc<SampledTable>>>);
@@ -44,7 +44,7 @@ impl StatementScope<'_> {
         }
         let sample = Arc::new(self.take_sample(relation)?);
         let mut samples = samples.lock();
-        if samples.len() >= MAX_SAMPLES {
+        if samples.len() >= MAX_CACHED_SAMPLES {
             samples.clear();
         }
         samples.insert(key, sample.clone());
@@ -71,7 +71,7 @@ impl StatementScope<'_> {
             columns[at] = Some(Arc::new(ColumnStats {
                 type_specific_stats: Vec::new(),
                 null_fraction: found.null_fraction,
-                width: found.width,
+                width: found.average_width,
                 n_distinct: found.n_distinct,
                 most_common_values: found.most_common_values,
                 most_common_elements: Vec::new(),

@@ -16,7 +16,7 @@ pub struct ColumnStatistics {
     /// Fraction of NULLs.
     pub null_fraction: f64,
     /// Average width of the non-NULL values, in bytes.
-    pub width: i32,
+    pub average_width: i32,
     /// `pg_statistic.stadistinct`: the number of distinct values or, if negative, their negated fraction of the rows. 0
     /// means unknown.
     pub n_distinct: f64,
@@ -68,7 +68,7 @@ pub(super) fn compute_statistics(sample: &ColumnSample<'_>) -> ColumnStatistics 
         return statistics;
     }
     let total_width: usize = present.iter().map(|(_, _, width)| width).sum();
-    statistics.width = (total_width as f64 / present.len() as f64).round() as i32;
+    statistics.average_width = (total_width as f64 / present.len() as f64).round() as i32;
     if !sample.is_sortable {
         return statistics;
     }

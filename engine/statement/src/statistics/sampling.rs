@@ -6,7 +6,7 @@ use crate::transaction::Transaction;
 use redoubt_access::{Direction, HeapScan, deform, value};
 use redoubt_catalog::Relation;
 use redoubt_error::PgResult;
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::Datum;
 use redoubt_functions::TupleDesc;
 use redoubt_functions::random::Prng;

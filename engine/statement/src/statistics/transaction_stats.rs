@@ -38,7 +38,7 @@ impl TableChanges {
 }
 
 impl TransactionStats {
-    fn entry(&mut self, level: usize, table: Oid) -> &mut TableChanges {
+    fn table_changes_at_level(&mut self, level: usize, table: Oid) -> &mut TableChanges {
         if self.changes_by_level.len() <= level {
             self.changes_by_level.resize_with(level + 1, FxHashMap::default);
         }
@@ -59,7 +59,7 @@ impl TransactionStats {
     pub fn merge_into_parent(&mut self, depth: usize) {
         while self.changes_by_level.len() > depth.max(1) {
             for (table, inner) in self.changes_by_level.pop().unwrap_or_default() {
-                let outer = self.entry(self.changes_by_level.len() - 1, table);
+                let outer = self.table_changes_at_level(self.changes_by_level.len() - 1, table);
                 if inner.before_truncate.is_some() {
                     outer.record_truncate();
                 }
@@ -72,13 +72,20 @@ impl TransactionStats {
 impl Transaction<'_> {
     /// Counts changed rows of a table.
     pub fn count_changes(self, table: Oid, changes: ChangeCounts) {
-        self.state.transaction_stats.borrow_mut().entry(self.subtransaction_depth(), table).changes +=
-            changes;
+        self.state
+            .transaction_stats
+            .borrow_mut()
+            .table_changes_at_level(self.subtransaction_depth(), table)
+            .changes += changes;
     }
 
     /// Records that a table has been truncated.
     pub fn count_truncate(self, table: Oid) {
-        self.state.transaction_stats.borrow_mut().entry(self.subtransaction_depth(), table).record_truncate();
+        self.state
+            .transaction_stats
+            .borrow_mut()
+            .table_changes_at_level(self.subtransaction_depth(), table)
+            .record_truncate();
     }
 
     /// Adds the changes of an ended transaction (depth 0), or of an aborted subtransaction, to the shared counters.

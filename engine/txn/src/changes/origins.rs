@@ -4,7 +4,7 @@ use redoubt_buffer::{BlockNo, Lsn};
 use redoubt_error::PgResult;
 use serde::{Deserialize, Serialize};
 
-use super::state_store::Record;
+use super::state_store::StateRecord;
 use crate::{Txn, TxnManager, Xid, XidState};
 
 /// A subscription's replication progress, written before transaction `xid` commits. The progress is `after_lsn` if
@@ -74,7 +74,7 @@ impl TxnManager {
         let mut state = self.inner.change_log.state.lock();
         let known = state.origins.get(&subscription).map(|origin| origin.block);
         let origin = origin(known.map_or_else(|| state.state_store.allocate_block(self.space()), Ok)?);
-        let written = Record::Origin(origin).write(self.space(), origin.block)?;
+        let written = StateRecord::Origin(origin).write(self.space(), origin.block)?;
         state.origins.insert(subscription, origin);
         Ok(written)
     }

@@ -7,7 +7,7 @@ use redoubt_buffer::{Access, Lsn, Relation};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
 
-use super::ring::{self, ChangeLogPosition, Item, LoggedCommit, corrupt_log_error, read_page_links};
+use super::ring::{self, ChangeLogPosition, DecodedItem, LoggedCommit, corrupt_log_error, read_page_links};
 use super::{CHANGE_HEADER_BYTES, ChangeLogCursor, SlotDefinition, slots};
 use crate::{TxnManager, Xid, XidState};
 
@@ -52,7 +52,7 @@ impl ChangeReader {
             (commit, place) = self.with_page(place, |page| {
                 Ok(match place.slot < page.slot_count() {
                     true => (
-                        Item::read(page, place.slot)?.commit,
+                        DecodedItem::read(page, place.slot)?.commit,
                         ChangeLogPosition { slot: place.slot + 1, ..place },
                     ),
                     false => (
@@ -83,7 +83,7 @@ impl ChangeReader {
         let mut place = ChangeLogPosition { slot: self.cursor.place.slot - 1, ..self.cursor.place };
         let mut pieces = vec![place];
         while let Some(previous) =
-            self.with_page(place, |page| Ok(Item::read(page, place.slot)?.previous_fragment))?
+            self.with_page(place, |page| Ok(DecodedItem::read(page, place.slot)?.previous_fragment))?
         {
             if previous >= place {
                 return Err(corrupt_log_error());
@@ -94,7 +94,7 @@ impl ChangeReader {
         let (mut buffer, mut fate, mut total_bytes) = (Vec::new(), (Xid::INVALID, true), 0);
         for place in pieces.into_iter().rev() {
             self.with_page(place, |page| {
-                Item::read(page, place.slot).map(|item| buffer.extend_from_slice(item.changes))
+                DecodedItem::read(page, place.slot).map(|item| buffer.extend_from_slice(item.changes))
             })?;
             let mut done = 0;
             while let Some((frame, rest)) = buffer[done..].split_at_checked(CHANGE_HEADER_BYTES)

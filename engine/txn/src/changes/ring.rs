@@ -69,7 +69,7 @@ pub(crate) struct NewItem<'a> {
 }
 
 /// A decoded item of the change log.
-pub(super) struct Item<'a> {
+pub(super) struct DecodedItem<'a> {
     pub(super) previous_fragment: Option<ChangeLogPosition>,
     pub(super) commit: Option<LoggedCommit>,
     pub(super) changes: &'a [u8],
@@ -192,8 +192,8 @@ impl NewItem<'_> {
     }
 }
 
-impl Item<'_> {
-    pub(super) fn read(page: &Page, slot: u16) -> PgResult<Item<'_>> {
+impl DecodedItem<'_> {
+    pub(super) fn read(page: &Page, slot: u16) -> PgResult<DecodedItem<'_>> {
         let (head, changes) = page
             .item(slot)
             .and_then(|item| item.split_at_checked(ITEM_HEADER_BYTES))
@@ -205,12 +205,12 @@ impl Item<'_> {
         };
         let previous_fragment = (previous.page != 0).then_some(previous);
         if head[0] == 0 {
-            return Ok(Item { previous_fragment, commit: None, changes });
+            return Ok(DecodedItem { previous_fragment, commit: None, changes });
         }
         let (head, changes) = changes.split_at_checked(COMMIT_INFO_BYTES).ok_or_else(corrupt_log_error)?;
         let [xid, lsn, time_us, oldest_needed_page] = [0, 8, 16, 24].map(|at| u64_at(head, at));
         let (xid, lsn, time_us) = (Xid::new(xid), Lsn::new(lsn), time_us.cast_signed());
-        Ok(Item {
+        Ok(DecodedItem {
             previous_fragment,
             commit: Some(LoggedCommit { xid, lsn, time_us, oldest_needed_page, database: u32_at(head, 32) }),
             changes,

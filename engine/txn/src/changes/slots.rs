@@ -12,7 +12,7 @@ use redoubt_page::PAGE_BYTES;
 use serde::{Deserialize, Serialize};
 
 use super::ring::PageRing;
-use super::state_store::Record;
+use super::state_store::StateRecord;
 use super::{ChangeLog, ChangeLogCursor, ChangeLogState, ChangeReader, LogEnd};
 use crate::manager::now_us;
 use crate::{Backend, CommandId, Snapshot, TxnManager, Xid};
@@ -209,7 +209,7 @@ impl AcquiredSlot {
     ///
     /// # Errors
     /// An error from waiting for a lock, or from the volume.
-    pub fn start(&self, backend: &Arc<Backend>, command: CommandId) -> PgResult<Snapshot> {
+    pub fn start_at_log_end(&self, backend: &Arc<Backend>, command: CommandId) -> PgResult<Snapshot> {
         let (txns, pool) = (&self.txns, self.txns.space().pool());
         // Any transaction that is assigned an ID after this sees the slot, because both write the same counter.
         txns.inner.next_xid.fetch_add(0, std::sync::atomic::Ordering::AcqRel);
@@ -221,7 +221,7 @@ impl AcquiredSlot {
         pool.wait_durable(state.last_commit_lsn)?;
         let snapshot = txns.take_snapshot(backend, command)?;
         let cursor = state.end_cursor_excluding(Xid::INVALID);
-        let written = self.store(&mut state, cursor, snapshot.lsn())?;
+        let written = self.store_position(&mut state, cursor, snapshot.lsn())?;
         drop(state);
         pool.wait_durable(written).map(|()| snapshot)
     }
@@ -238,7 +238,7 @@ impl AcquiredSlot {
             return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         };
         state.slot(&self.definition.name)?.history = history;
-        let written = self.store(&mut state, cursor, Lsn::new(lsn))?;
+        let written = self.store_position(&mut state, cursor, Lsn::new(lsn))?;
         drop(state);
         self.txns.space().pool().wait_durable(written)
     }
@@ -293,7 +293,7 @@ impl AcquiredSlot {
             self.lock_slot().confirmed_lsn = Some(lsn.get());
             return Ok(Lsn::ZERO);
         }
-        self.store(&mut self.txns.inner.change_log.state.lock(), reader.cursor, lsn)
+        self.store_position(&mut self.txns.inner.change_log.state.lock(), reader.cursor, lsn)
     }
 
     /// Durably sets [`SlotDefinition::failover`].
@@ -309,7 +309,7 @@ impl AcquiredSlot {
     fn save(&self) -> PgResult<()> {
         let confirmed = self.confirmed_lsn();
         let cursor = self.lock_slot().cursor;
-        let written = self.store(&mut self.txns.inner.change_log.state.lock(), cursor, confirmed)?;
+        let written = self.store_position(&mut self.txns.inner.change_log.state.lock(), cursor, confirmed)?;
         self.txns.space().pool().wait_durable(written)
     }
 
@@ -334,7 +334,12 @@ impl AcquiredSlot {
 
     /// Writes the replication slot to the volume with a new position. The redo record is appended first, and only then
     /// can the change log pages that the slot no longer needs be reused.
-    fn store(&self, state: &mut ChangeLogState, cursor: ChangeLogCursor, confirmed: Lsn) -> PgResult<Lsn> {
+    fn store_position(
+        &self,
+        state: &mut ChangeLogState,
+        cursor: ChangeLogCursor,
+        confirmed: Lsn,
+    ) -> PgResult<Lsn> {
         let (space, name) = (self.txns.space(), &self.definition.name);
         state.check_not_invalidated(name)?;
         let mut slot = Slot {
@@ -346,7 +351,8 @@ impl AcquiredSlot {
         if slot.block.is_none() && !self.definition.is_temporary {
             slot.block = Some(state.state_store.allocate_block(space)?);
         }
-        let written = slot.block.map(|block| Record::Slot(slot.clone()).write(space, block)).transpose()?;
+        let written =
+            slot.block.map(|block| StateRecord::Slot(slot.clone()).write(space, block)).transpose()?;
         *state.slot(name)? = slot;
         Ok(written.unwrap_or_default())
     }

@@ -13,7 +13,7 @@ const RELATION_KEY: RelKey = RelKey::main(REPLICATION_STATE_NODE);
 
 /// A stored replication slot or replication origin. The variant and field names are part of the on-disk format.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Record {
+pub(super) enum StateRecord {
     Slot(Slot),
     Origin(OriginProgress),
 }
@@ -24,7 +24,7 @@ pub(super) struct ReplicationStateStore {
 }
 
 impl ReplicationStateStore {
-    pub(super) fn load_records(&mut self, space: &Space) -> PgResult<Vec<Record>> {
+    pub(super) fn load_records(&mut self, space: &Space) -> PgResult<Vec<StateRecord>> {
         let mut records = Vec::new();
         let Some(relation) = space.relation(RELATION_KEY)? else { return Ok(records) };
         for block in 0..relation.nblocks() {
@@ -52,7 +52,7 @@ impl ReplicationStateStore {
     }
 }
 
-impl Record {
+impl StateRecord {
     pub(super) fn write(&self, space: &Space, block: BlockNo) -> PgResult<Lsn> {
         if !matches!(self, Self::Origin(origin) if origin.depends_on_commit()) {
             mark_time(space)?;

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_is_counted_while_other_waits_end_up_to_a_time_limit() {
+    fn a_wait_counts_until_a_limit_while_other_waits_keep_ending() {
         let (contention, start) = (LockContention::default(), Instant::now());
         for (others_end, after, counted) in
             [(true, STALL_TIMEOUT, 1), (false, STALL_TIMEOUT, 0), (true, MAX_COUNTED_WAIT, 0)]

@@ -31,13 +31,16 @@ struct WaitEdge {
 
 /// Searches for a deadlock that involves `start`, and resolves it by reordering queues if possible. Returns the error
 /// for `start`, or `None` if it may keep waiting.
-pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Backend>) -> Option<PgError> {
-    if !is_awaited_by_a_holder(shards, start.awaited_lock_tag()?) {
+pub(super) fn find_deadlock(
+    shards: &mut [MutexGuard<'_, Shard>],
+    checking_backend: &Arc<Backend>,
+) -> Option<PgError> {
+    if !is_awaited_by_a_holder(shards, checking_backend.awaited_lock_tag()?) {
         return None;
     }
-    let cycle = find_cycle(shards, start)?;
+    let cycle = find_cycle(shards, checking_backend)?;
     let mut rearrangement =
-        QueueReordering { shards, start, reversed_edges: Vec::new(), original_queues: Vec::new() };
+        QueueReordering { shards, checking_backend, reversed_edges: Vec::new(), original_queues: Vec::new() };
     if !rearrangement.try_break_cycle(&cycle) {
         return Some(deadlock_error(&cycle));
     }
@@ -62,7 +65,7 @@ fn is_awaited_by_a_holder(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> b
 /// A tentative reordering of wait queues, while searching for one that resolves the deadlock.
 struct QueueReordering<'a, 'b> {
     shards: &'a mut [MutexGuard<'b, Shard>],
-    start: &'a Arc<Backend>,
+    checking_backend: &'a Arc<Backend>,
     /// The soft edges (waits caused only by queue order) whose waiter must be moved ahead of its blocker.
     reversed_edges: Vec<WaitEdge>,
     /// The original order of each modified queue.
@@ -120,7 +123,7 @@ impl QueueReordering<'_, '_> {
     /// backend whose queue position has changed.
     fn remaining_cycle(&self) -> Option<Vec<WaitEdge>> {
         let moved = self.reversed_edges.iter().flat_map(|edge| [&edge.waiter, &edge.blocker]);
-        moved.chain([self.start]).find_map(|backend| find_cycle(self.shards, backend))
+        moved.chain([self.checking_backend]).find_map(|backend| find_cycle(self.shards, backend))
     }
 
     /// Grants the locks that the new order allows.

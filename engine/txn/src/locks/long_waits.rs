@@ -26,7 +26,7 @@ pub struct RowWait {
     /// The operation that the waiting transaction is attempting.
     pub action: RowAction,
     /// OID of the table.
-    pub table: u32,
+    pub table_oid: u32,
     /// The row's block.
     pub block: u32,
     /// The row's slot within the block.
@@ -47,10 +47,10 @@ pub enum RowAction {
     /// Inserting a key that must be unique.
     Insert {
         /// The index's file number, if the key is being inserted into it.
-        index_file: Option<u32>,
+        index_file_number: Option<u32>,
     },
     /// Checking an exclusion constraint against the row.
-    Exclude,
+    CheckExclusion,
 }
 
 #[derive(Default)]

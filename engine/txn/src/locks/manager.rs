@@ -11,7 +11,7 @@ use redoubt_error::PgResult;
 use rustc_hash::{FxHashMap, FxHasher};
 
 use crate::active::HeldResource;
-use crate::backend::{Backend, Backends};
+use crate::backend::{Backend, BackendRegistry};
 use crate::interrupts::Interrupt;
 use crate::locks::contention::LockContention;
 use crate::locks::held::ReleaseResult;
@@ -31,7 +31,7 @@ pub(super) type Shard = FxHashMap<LockTag, Lock>;
 /// The heavyweight locks of one instance.
 pub struct LockManager {
     shards: Box<[Mutex<Shard>]>,
-    backends: Arc<Backends>,
+    backends: Arc<BackendRegistry>,
     strong_lock_slots: Box<[StrongLockSlot]>,
     /// The number of backends that are waiting, or about to wait, for a transaction to end.
     transaction_waiter_count: AtomicUsize,
@@ -74,7 +74,7 @@ pub struct LockInfo {
 }
 
 impl LockManager {
-    pub(crate) fn new(backends: Arc<Backends>) -> Self {
+    pub(crate) fn new(backends: Arc<BackendRegistry>) -> Self {
         Self {
             shards: (0..SHARD_COUNT).map(|_| Mutex::default()).collect(),
             backends,
@@ -90,7 +90,7 @@ impl LockManager {
         Lsn::new(self.last_commit_lsn.load(Ordering::Acquire))
     }
 
-    pub(crate) fn record_commit(&self, lsn: Lsn) {
+    pub(crate) fn record_commit_lsn(&self, lsn: Lsn) {
         self.last_commit_lsn.fetch_max(lsn.get(), Ordering::AcqRel);
     }
 
@@ -364,7 +364,7 @@ impl LockManager {
 
     /// Releases a lock before the end of its transaction, for speculative insertions and for locks that turned out to
     /// be on the wrong object. The request must have returned [`LockOutcome::Acquired`].
-    pub fn release_early(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
+    pub fn release_before_txn_end(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
         let released = backend.held_locks.lock().release_early(tag, mode);
         let released = released.expect("what is released early was acquired by this transaction");
         self.release_shared_state(backend, tag, mode, released, Lsn::ZERO);
@@ -500,7 +500,7 @@ impl LockManager {
     }
 
     fn strong_lock_slot(&self, tag: LockTag) -> &StrongLockSlot {
-        &self.strong_lock_slots[hash(tag) as usize % STRONG_LOCK_SLOT_COUNT]
+        &self.strong_lock_slots[hash_lock_tag(tag) as usize % STRONG_LOCK_SLOT_COUNT]
     }
 
     pub(super) fn lock_shard(&self, tag: LockTag) -> MutexGuard<'_, Shard> {
@@ -531,9 +531,9 @@ fn granted_lock_info(tag: LockTag, mode: LockMode, backend: &Arc<Backend>, fast_
 }
 
 pub(super) fn shard_index(tag: LockTag) -> usize {
-    (hash(tag) >> 32) as usize % SHARD_COUNT
+    (hash_lock_tag(tag) >> 32) as usize % SHARD_COUNT
 }
 
-fn hash(tag: LockTag) -> u64 {
+fn hash_lock_tag(tag: LockTag) -> u64 {
     BuildHasherDefault::<FxHasher>::default().hash_one(tag)
 }

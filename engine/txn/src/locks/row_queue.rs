@@ -21,7 +21,7 @@ pub struct TupleLock<'a> {
     follows_updates: bool,
     /// The number that orders this waiter by arrival. It is assigned at the first wait, and kept when the waiter moves
     /// to a later version of the row.
-    ticket: Option<u64>,
+    arrival_number: Option<u64>,
     held_tag: Option<LockTag>,
 }
 
@@ -31,7 +31,7 @@ impl<'a> TupleLock<'a> {
     #[inline]
     pub fn new(txn: &'a Txn, mode: LockMode, follows_updates: bool) -> Self {
         let (locks, backend) = (txn.manager().locks(), txn.backend());
-        Self { locks, backend, mode, follows_updates, ticket: None, held_tag: None }
+        Self { locks, backend, mode, follows_updates, arrival_number: None, held_tag: None }
     }
 
     /// Returns the tag of the tuple lock that is held, if any. Its holder is first in the wait queue for that row
@@ -51,9 +51,10 @@ impl<'a> TupleLock<'a> {
             return Ok(());
         }
         let Self { locks, backend, mode, follows_updates, .. } = *self;
-        let ticket =
-            *self.ticket.get_or_insert_with(|| locks.next_wait_ticket.fetch_add(1, Ordering::Relaxed));
-        let own = Waiter { backend: backend.clone(), mode, ticket, follows_updates };
+        let arrival_number = *self
+            .arrival_number
+            .get_or_insert_with(|| locks.next_wait_ticket.fetch_add(1, Ordering::Relaxed));
+        let own = Waiter { backend: backend.clone(), mode, arrival_number, follows_updates };
         // A lock that blocks this mode need not block a weaker one, so weaker waiters are woken to check for
         // themselves.
         self.requeue(tag, Some(own), |other| other >= mode);
@@ -108,7 +109,7 @@ impl<'a> TupleLock<'a> {
             if has_no_timer {
                 waiter.backend.interrupts().wake();
             }
-            let ahead = lock.queue.iter().rposition(|other| other.ticket < waiter.ticket);
+            let ahead = lock.queue.iter().rposition(|other| other.arrival_number < waiter.arrival_number);
             lock.queue.insert(ahead.map_or(0, |place| place + 1), waiter);
         }
         lock.wake_queue();

@@ -27,7 +27,7 @@ pub(super) struct Waiter {
     pub(super) mode: LockMode,
     /// The number that orders this waiter by arrival. Like `follows_updates`, it is used only in the wait queues for
     /// rows; see [`crate::TupleLock`].
-    pub(super) ticket: u64,
+    pub(super) arrival_number: u64,
     pub(super) follows_updates: bool,
 }
 
@@ -131,8 +131,10 @@ impl Lock {
             self.grant(backend, mode);
             return true;
         }
-        self.queue
-            .insert(place, Waiter { backend: backend.clone(), mode, ticket: 0, follows_updates: false });
+        self.queue.insert(
+            place,
+            Waiter { backend: backend.clone(), mode, arrival_number: 0, follows_updates: false },
+        );
         false
     }
 
@@ -152,7 +154,7 @@ impl Lock {
         let place = self.queue.iter().position(|waiter| std::ptr::eq(&*waiter.backend, backend));
         if let Some(place) = place {
             self.queue.remove(place);
-            backend.last_wait.lock().is_over = true;
+            backend.last_wait.lock().has_ended = true;
             self.wake_queue();
         }
     }
@@ -192,12 +194,12 @@ pub(super) fn start_waiting(backend: &Backend, tag: LockTag, mode: LockMode, sin
         since,
         is_deadlock_suspected: false,
         is_deadlock_checked: false,
-        is_over: false,
+        has_ended: false,
     };
 }
 
 fn notify_granted(backend: &Backend) {
-    backend.last_wait.lock().is_over = true;
+    backend.last_wait.lock().has_ended = true;
     backend.is_lock_granted.store(true, Ordering::SeqCst);
     backend.interrupts().wake();
 }

@@ -15,7 +15,7 @@ use crate::xid::Xid;
 
 /// Once this many backends are waiting for locks, deadlocks over rows are detected immediately, instead of after the
 /// default `deadlock_timeout`.
-const EAGER_DEADLOCK_CHECK_WAITERS: usize = 8;
+const MIN_WAITERS_FOR_EAGER_DEADLOCK_CHECK: usize = 8;
 const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of waits to follow from one backend to the next, when checking for a deadlock over rows before
 /// `deadlock_timeout` has expired.
@@ -33,7 +33,7 @@ pub(crate) struct LastWait {
     pub(super) is_deadlock_suspected: bool,
     /// Whether the deadlock check has already run for this wait, and found no deadlock.
     pub(super) is_deadlock_checked: bool,
-    pub(super) is_over: bool,
+    pub(super) has_ended: bool,
 }
 
 impl Default for LastWait {
@@ -45,7 +45,7 @@ impl Default for LastWait {
             since: Instant::now(),
             is_deadlock_suspected: false,
             is_deadlock_checked: false,
-            is_over: true,
+            has_ended: true,
         }
     }
 }
@@ -57,7 +57,7 @@ impl Backend {
 
     pub(crate) fn awaited_lock(&self) -> Option<(LockTag, LockMode)> {
         let wait = self.last_wait();
-        (!wait.is_over).then_some((wait.tag, wait.mode))
+        (!wait.has_ended).then_some((wait.tag, wait.mode))
     }
 }
 
@@ -67,13 +67,13 @@ impl LockManager {
     pub(super) fn wait(&self, backend: &Arc<Backend>, is_deadlock_suspected: bool) -> PgResult<()> {
         backend.last_waiting_local_xid.store(backend.local_xid(), Ordering::Relaxed);
         backend.last_wait.lock().is_deadlock_suspected |= is_deadlock_suspected;
-        if self.contended_waiter_count() >= EAGER_DEADLOCK_CHECK_WAITERS
+        if self.contended_waiter_count() >= MIN_WAITERS_FOR_EAGER_DEADLOCK_CHECK
             && let Some(victim) = self.likely_deadlock_victim(backend)
         {
             victim.last_wait.lock().is_deadlock_suspected = true;
             victim.interrupts().wake();
         }
-        let result = blocking(|| self.sleep(backend));
+        let result = blocking(|| self.sleep_until_granted(backend));
         let LastWait { tag, since, .. } = backend.last_wait();
         if let Some(totals) = Self::wait_totals(tag.type_name()) {
             totals.add(since.elapsed());
@@ -83,9 +83,9 @@ impl LockManager {
 
     /// Returns the process-wide wait statistics for one of [`LockTag::TYPE_NAMES`].
     pub fn wait_totals(type_name: &str) -> Option<&'static WaitTotals> {
-        const TYPES: usize = LockTag::TYPE_NAMES.len();
-        static TOTALS: [WaitTotals; TYPES] = [const { WaitTotals::new() }; TYPES];
-        LockTag::TYPE_NAMES.iter().position(|name| *name == type_name).map(|at| &TOTALS[at])
+        const LOCK_TYPE_COUNT: usize = LockTag::TYPE_NAMES.len();
+        static WAIT_TOTALS: [WaitTotals; LOCK_TYPE_COUNT] = [const { WaitTotals::new() }; LOCK_TYPE_COUNT];
+        LockTag::TYPE_NAMES.iter().position(|name| *name == type_name).map(|at| &WAIT_TOTALS[at])
     }
 
     /// Follows the chain of row waits from `start`. If it leads into a cycle, returns the backend in the cycle whose
@@ -122,13 +122,13 @@ impl LockManager {
                 break (tag, shard);
             }
         };
-        if backend.last_wait().is_over {
+        if backend.last_wait().has_ended {
             return Ok(());
         }
         reason().inspect_err(|_| leave_queue(&mut shard, backend, tag))
     }
 
-    fn sleep(&self, backend: &Arc<Backend>) -> PgResult<()> {
+    fn sleep_until_granted(&self, backend: &Arc<Backend>) -> PgResult<()> {
         let is_granted = || backend.is_lock_granted.load(Ordering::SeqCst);
         let mut counted = self.contention.register_wait(backend.last_wait().since);
         while !is_granted() {
@@ -188,12 +188,12 @@ fn leave_queue(shard: &mut Shard, backend: &Backend, tag: LockTag) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::Backends;
+    use crate::backend::BackendRegistry;
     use crate::locks::shard::start_waiting;
 
     #[test]
-    fn the_likely_victim_is_the_member_of_the_cycle_whose_timer_ends_first() {
-        let backends = Arc::<Backends>::default();
+    fn the_likely_victim_is_the_waiter_in_the_cycle_whose_timeout_is_first() {
+        let backends = Arc::<BackendRegistry>::default();
         let (locks, start) = (LockManager::new(backends.clone()), Instant::now());
         let all = [0, 1, 2].map(|pid| backends.add(pid));
         let victim = || locks.likely_deadlock_victim(&all[0]).map(|victim| victim.pid());

@@ -33,7 +33,7 @@ impl TxnManagerState {
                 self.extend_assignable_xids()?;
                 continue;
             }
-            let is_ours = self.commit_table.try_assign(Xid::new(next), backend);
+            let is_ours = self.commit_table.try_mark_running(Xid::new(next), backend);
             // A snapshot that sees the ID as assigned also finds its state in the table. Threads that lose the race do
             // not wait for the winner.
             self.next_xid.fetch_max(next + 1, Ordering::AcqRel);
@@ -45,7 +45,7 @@ impl TxnManagerState {
 
     #[cold]
     fn extend_assignable_xids(&self) -> PgResult<()> {
-        let _turn = self.extension_lock.lock();
+        let _turn = self.xid_limit_lock.lock();
         let xid = Xid::new(self.next_xid.load(Ordering::Acquire));
         if xid.get() >= self.space.reserved_limit(ReservedLimit::Xid) {
             self.space.raise_reserved_limit(ReservedLimit::Xid, xid.get() + XID_RESERVATION_STEP)?;

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use redoubt_interrupts::memory;
 
-use super::{Bitmap, Holder, RowKey, RowLockMode, RowLockOwner, RowLocks, RowTile};
+use super::{Bitmap, RowKey, RowLockMode, RowLockOwner, RowLocks, RowTile, TileHolder};
 use crate::backend::Backend;
 use crate::manager::TxnManagerState;
 use crate::table::XidState;
@@ -112,7 +112,7 @@ impl RowLocks {
                 .for_each(|holder| holder.owner.backend = to.id());
         }
         let bytes = |tiles: &Vec<RowTile>| {
-            tiles.len() * size_of::<Holder>() + tiles.capacity() * size_of::<RowTile>()
+            tiles.len() * size_of::<TileHolder>() + tiles.capacity() * size_of::<RowTile>()
         };
         memory::adjust_charge(-(owned.0.iter().map(|(_, tiles)| bytes(tiles)).sum::<usize>() as i64));
         memory::without_charging(|| adopted.0.append(&mut owned.0));
@@ -152,7 +152,7 @@ impl RowLocks {
         if !self.with_owners(from, |mut owners| owners.any(|other| other == owner)) {
             return false;
         }
-        if self.is_held(inner, from, owner)
+        if self.is_owner_running(inner, from, owner)
             && let Some(mut owned) = owned
         {
             let (tile, place) = RowTile::containing_row(to);

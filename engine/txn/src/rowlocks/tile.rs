@@ -20,8 +20,8 @@ pub(crate) struct RowTile {
 /// The position of one row in the lock bitmap of its [`RowTile`] (a group of 4 slots on each of 64 blocks).
 #[derive(Clone, Copy)]
 pub(crate) struct TilePosition {
-    word: usize,
-    bit: u64,
+    word_index: usize,
+    bit_mask: u64,
 }
 
 /// A set of rows within a [`RowTile`] (a group of 4 slots on each of 64 blocks). It has one word per slot, with one bit
@@ -37,7 +37,7 @@ impl RowTile {
         let (word, bit) = (key.slot.wrapping_sub(1) % SLOTS_PER_TILE_BLOCK, key.block % BLOCKS_PER_TILE);
         let tile =
             Self { node: key.node, first_block: key.block - bit, first_slot: key.slot.wrapping_sub(word) };
-        (tile, TilePosition { word: word.into(), bit: 1 << bit })
+        (tile, TilePosition { word_index: word.into(), bit_mask: 1 << bit })
     }
 
     /// Returns the first row position in this tile. Passing it to [`RowTile::containing_row`] yields the same tile
@@ -81,16 +81,16 @@ impl Bitmap {
 
     #[inline]
     pub(crate) fn contains(&self, position: TilePosition) -> bool {
-        self.0[position.word] & position.bit != 0
+        self.0[position.word_index] & position.bit_mask != 0
     }
 
     #[inline]
     pub(crate) fn insert(&mut self, position: TilePosition) {
-        self.0[position.word] |= position.bit;
+        self.0[position.word_index] |= position.bit_mask;
     }
 
     pub(crate) fn remove(&mut self, position: TilePosition) {
-        self.0[position.word] &= !position.bit;
+        self.0[position.word_index] &= !position.bit_mask;
     }
 
     pub(crate) fn insert_all(&mut self, other: &Self) {

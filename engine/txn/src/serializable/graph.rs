@@ -57,7 +57,7 @@ struct OpenTxn {
     conflicts_out: BTreeSet<u64>,
     /// The latest position in the serial order among the committed transactions that read data that this one has
     /// overwritten. A transaction's position is its commit LSN, or its snapshot LSN if it wrote nothing.
-    latest_conflict_in: Lsn,
+    latest_conflict_in_lsn: Lsn,
     /// The lowest commit LSN of any committed transaction that overwrote data that this one has read.
     earliest_conflict_out: Lsn,
 }
@@ -94,7 +94,7 @@ impl ConflictGraph {
                 .chain(self.summarized_writers)
                 .any(|(commit, out)| (out..commit).contains(&serial.snapshot_lsn))
             {
-                serial.is_unsafe.store(true, Ordering::SeqCst);
+                serial.has_unsafe_snapshot.store(true, Ordering::SeqCst);
             } else if self.possible_pivot_pids(serial.snapshot_lsn).next().is_none() {
                 return serial.is_released.store(true, Ordering::SeqCst);
             }
@@ -106,7 +106,7 @@ impl ConflictGraph {
             min_commit_lsn: NEVER_LSN,
             conflicts_in,
             conflicts_out,
-            latest_conflict_in: Lsn::ZERO,
+            latest_conflict_in_lsn: Lsn::ZERO,
             earliest_conflict_out: NEVER_LSN,
         };
         self.open_txns.insert(serial.id, member);
@@ -193,7 +193,7 @@ impl ConflictGraph {
         };
         let open = self.open_txns.values().filter(|other| is_new(&other.txn) && has_read(&other.txn));
         let open: Vec<_> = open.map(|other| (other.txn.id, other.serial_order_lsn())).collect();
-        let known = own.latest_conflict_in.max(writer.snapshot_lsn);
+        let known = own.latest_conflict_in_lsn.max(writer.snapshot_lsn);
         let committed =
             self.committed_readers.range((known.next(), 0)..).rev().find(|(_, serial)| has_read(serial));
         let committed =
@@ -204,7 +204,7 @@ impl ConflictGraph {
         }
         open.iter().for_each(|(reader, _)| self.add_edge(*reader, writer.id));
         self.update_txn(writer.id, |own| {
-            own.latest_conflict_in = own.latest_conflict_in.max(committed.unwrap_or_default())
+            own.latest_conflict_in_lsn = own.latest_conflict_in_lsn.max(committed.unwrap_or_default())
         });
         Ok(())
     }
@@ -248,7 +248,9 @@ impl ConflictGraph {
         let has_written = serial.has_written.load(Ordering::Relaxed) && lsn > Lsn::ZERO;
         let position = if has_written { lsn } else { serial.snapshot_lsn };
         own.conflicts_out.iter().for_each(|id| {
-            self.update_txn(*id, |writer| writer.latest_conflict_in = writer.latest_conflict_in.max(position))
+            self.update_txn(*id, |writer| {
+                writer.latest_conflict_in_lsn = writer.latest_conflict_in_lsn.max(position)
+            })
         });
         self.committed_readers.insert((position, serial.id), serial.clone());
         if !has_written {
@@ -263,12 +265,12 @@ impl ConflictGraph {
         self.committed_writers.insert(lsn, out);
         self.last_commit_lsn = self.last_commit_lsn.max(lsn);
         for reader in self.open_txns.values().filter(|other| (out..lsn).contains(&other.serial_order_lsn())) {
-            reader.txn.is_unsafe.store(true, Ordering::SeqCst);
+            reader.txn.has_unsafe_snapshot.store(true, Ordering::SeqCst);
             reader.txn.interrupts.wake();
         }
     }
 
-    pub(super) fn release(&mut self, serial: &SerializableTxn) {
+    pub(super) fn stop_tracking(&mut self, serial: &SerializableTxn) {
         self.remove(serial.id);
         serial.is_released.store(true, Ordering::SeqCst);
         *serial.predicate_locks.lock() = PredicateLockSet::default();
@@ -276,12 +278,12 @@ impl ConflictGraph {
 
     /// Removes state that is no longer needed after a transaction has ended. Stops tracking the read-only transactions
     /// whose snapshots are now safe, and removes or summarizes old commits.
-    pub(super) fn clean_up(&mut self, vdl: Lsn) {
+    pub(super) fn prune_after_txn_end(&mut self, vdl: Lsn) {
         let open = || self.open_txns.values().map(|member| &member.txn);
         let writers = open().filter(|serial| !serial.options.read_only);
         let oldest_writer = writers.map(|serial| serial.snapshot_lsn).fold(vdl, Lsn::min);
         let may_be_safe = |serial: &&Arc<SerializableTxn>| {
-            serial.options.read_only && !serial.is_unsafe.load(Ordering::SeqCst)
+            serial.options.read_only && !serial.has_unsafe_snapshot.load(Ordering::SeqCst)
         };
         let safe: Vec<_> = open()
             .filter(may_be_safe)
@@ -290,7 +292,7 @@ impl ConflictGraph {
             .collect();
         let oldest = open().map(|serial| serial.snapshot_lsn).fold(vdl, Lsn::min);
         for serial in safe {
-            self.release(&serial);
+            self.stop_tracking(&serial);
             serial.interrupts.wake();
         }
         while let Some((&(position, _), serial)) = self.committed_readers.first_key_value()
@@ -356,7 +358,7 @@ impl ConflictGraph {
     fn latest_conflict_in(&self, member: &OpenTxn) -> Lsn {
         let living =
             member.conflicts_in.iter().map(|id| &self.open_txns[id]).filter(|other| !other.txn.is_doomed());
-        living.map(OpenTxn::serial_order_lsn).fold(member.latest_conflict_in, Lsn::max)
+        living.map(OpenTxn::serial_order_lsn).fold(member.latest_conflict_in_lsn, Lsn::max)
     }
 
     fn add_edge(&mut self, reader: u64, writer: u64) {

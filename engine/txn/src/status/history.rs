@@ -19,7 +19,7 @@ use crate::manager::TxnManager;
 const RELATION_KEY: RelKey = RelKey { node: TRANSACTION_STATUS_NODE, fork: Fork::Overflow };
 /// The number of completed status pages that are left untruncated, so that salvaging a damaged volume can still find
 /// the time of the volume's last commit.
-const RETAINED_BLOCKS: BlockNo = 2;
+const RETAINED_STATUS_BLOCKS: BlockNo = 2;
 /// The maximum number of status pages that one call truncates.
 const TRUNCATE_BATCH_BLOCKS: BlockNo = 256;
 
@@ -41,7 +41,7 @@ impl TxnManager {
         self.inner.advance_watermark_fully();
         let watermark = block_for_xid(self.settled_watermark())
             .min(status.relation.nblocks())
-            .saturating_sub(RETAINED_BLOCKS);
+            .saturating_sub(RETAINED_STATUS_BLOCKS);
         let end = watermark.min(status.relation.first_block().saturating_add(TRUNCATE_BATCH_BLOCKS));
         if end <= status.relation.first_block() {
             return Ok(false);

@@ -52,15 +52,15 @@ impl StatusSummary {
 
 /// A cache of summaries, direct-mapped by status block.
 #[derive(Default)]
-pub(super) struct SummaryCache(OnceLock<Box<[Slot]>>);
+pub(super) struct SummaryCache(OnceLock<Box<[CacheSlot]>>);
 
 #[derive(Default)]
-struct Slot {
-    entry: RwLock<Option<Entry>>,
+struct CacheSlot {
+    entry: RwLock<Option<CachedSummary>>,
     access_count: AtomicU8,
 }
 
-struct Entry {
+struct CachedSummary {
     block: BlockNo,
     summary: StatusSummary,
     /// Whether the summary is final, because its status page has been truncated. Until then, more of the page's
@@ -85,11 +85,11 @@ impl SummaryCache {
     }
 
     pub(super) fn put(&self, block: BlockNo, summary: StatusSummary, is_final: bool) {
-        *self.slot(block).entry.write() = Some(Entry { block, summary, is_final });
+        *self.slot(block).entry.write() = Some(CachedSummary { block, summary, is_final });
     }
 
-    fn slot(&self, block: BlockNo) -> &Slot {
-        &self.0.get_or_init(|| (0..CACHE_ENTRIES).map(|_| Slot::default()).collect())
+    fn slot(&self, block: BlockNo) -> &CacheSlot {
+        &self.0.get_or_init(|| (0..CACHE_ENTRIES).map(|_| CacheSlot::default()).collect())
             [block as usize % CACHE_ENTRIES]
     }
 }

@@ -9,7 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 use super::{NestingLevel, SubId, Txn, TxnState};
 use crate::manager::too_many_subtransactions_error;
-use crate::status::fits_one_commit;
+use crate::status::commit_fits_one_mtr;
 use crate::xid::Xid;
 
 impl Txn {
@@ -40,14 +40,14 @@ impl Txn {
         }
         let (inner, top) = (&self.txns.inner, self.backend.top_xid());
         if top.is_some_and(|top| {
-            !fits_one_commit(top, self.txns.next_xid(), inner.timestamp_tracker().is_some())
+            !commit_fits_one_mtr(top, self.txns.next_xid(), inner.timestamp_tracker().is_some())
         }) {
             return Err(too_many_subtransactions_error());
         }
         let xid = inner.assign_xid(self.backend.id())?;
         if top.is_none() {
             self.backend.top_xid.store(xid.get(), Ordering::Release);
-            inner.change_log.begin(&self.backend);
+            inner.change_log.decide_logging(&self.backend);
         }
         if let Some(serial) = state.serializable_txn() {
             inner.conflict_graph.lock().add_xid(&serial, xid);

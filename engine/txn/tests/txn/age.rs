@@ -82,7 +82,7 @@ fn a_crash_anywhere_in_a_truncation_loses_no_outcome() {
     let start = volume.vdl();
     truncate_fully(&open(&volume));
     run_transactions(&open_skipping_pages(&volume, 12), 1);
-    for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > start) {
+    for cpl in volume.consistency_points().into_iter().filter(|cpl| *cpl > start) {
         let left = volume.simulate_crash(cpl);
         let txns = open(&left);
         check_outcomes(&txns, &outcomes);

@@ -29,7 +29,7 @@ fn commit_transactions(txns: &TxnManager, count: u64) -> Vec<Xid> {
 fn has_timestamp(txns: &TxnManager, xid: Xid) -> bool {
     let found = txns.commit_timestamp(xid).unwrap();
     assert!(
-        found.is_none_or(|found| found == CommitTimestamp { time_us: xid.get().cast_signed(), origin: 7 })
+        found.is_none_or(|found| found == CommitTimestamp { time_us: xid.get().cast_signed(), origin_id: 7 })
     );
     found.is_some()
 }
@@ -65,7 +65,7 @@ fn after_any_crash_exactly_the_committed_subtransactions_have_the_timestamp() {
     txn.commit().unwrap();
     volume.assert_pool_matches(txns.space().pool());
     let timestamp = txns.commit_timestamp(xids[0]).unwrap().expect("it has committed");
-    for cpl in volume.cpls().into_iter().filter(|cpl| *cpl > start) {
+    for cpl in volume.consistency_points().into_iter().filter(|cpl| *cpl > start) {
         let txns = open_with_tracking(&volume.simulate_crash(cpl), Some(u64::MAX));
         let expected = |xid| {
             matches!(txns.xid_state_blocking(xid).unwrap(), XidState::Committed(_)).then_some(timestamp)

@@ -292,7 +292,7 @@ fn a_soft_deadlock_that_takes_two_reversals() {
 
 /// Tests a wait that completes two deadlock cycles, of which reordering a queue breaks only one.
 #[test]
-fn a_hard_deadlock_behind_a_soft_one() {
+fn a_hard_deadlock_is_found_behind_a_soft_one() {
     let txns = open(&MemVolume::new());
     let [last, soft, ahead, hard] = [1, 2, 3, 4].map(|pid| begin(&txns, pid));
     for txn in [&soft, &ahead, &hard] {

@@ -162,7 +162,7 @@ fn visibility_of_own_rows_depends_on_the_command() {
         sees(&early.with_command(txn.command()), &made),
         "an old snapshot recognises its own later number"
     );
-    let deleted = MvccHeader { xmax: xid, command: txn.command_for_delete(xid, made.command), ..made };
+    let deleted = MvccHeader { xmax: xid, command: txn.command_id_for_delete(xid, made.command), ..made };
     assert!(sees(&next, &deleted), "the deleting command still sees the row");
     txn.advance_command().unwrap();
     assert!(!sees(&txn.statement_snapshot().unwrap(), &deleted));
@@ -254,7 +254,7 @@ fn a_crash_at_any_point_aborts_uncommitted_transactions_and_reuses_no_xid() {
         history.push((xid, None, given_out));
     }
     assert!(open_ones.len() > 10);
-    for cpl in volume.cpls().iter().skip(3).step_by(397).chain([&volume.last_lsn()]) {
+    for cpl in volume.consistency_points().iter().skip(3).step_by(397).chain([&volume.last_lsn()]) {
         let crashed = open(&volume.simulate_crash(*cpl));
         let snapshot = begin(&crashed).statement_snapshot().unwrap();
         for &(xid, committed, given_out) in &history {
@@ -378,20 +378,20 @@ fn relations_created_by_aborted_transactions_are_freed() {
     create(101).commit().unwrap();
     create(102).abort();
     let running = create(103);
-    txns.sweep_relations().unwrap();
+    txns.free_dead_relations().unwrap();
     assert_eq!([101, 102, 103].map(|node| exists(&txns, node)), [true, false, true]);
     let reader = begin(&txns);
     let snapshot = reader.statement_snapshot().unwrap();
     let dropper = begin(&txns);
     txns.space().drop_relation(RelKey::main(RelNode(101)), dropper.xid().unwrap().get()).unwrap();
     dropper.commit().unwrap();
-    txns.sweep_relations().unwrap();
+    txns.free_dead_relations().unwrap();
     assert!(exists(&txns, 101), "a snapshot from before the drop can still read it");
     drop(snapshot);
-    txns.sweep_relations().unwrap();
+    txns.free_dead_relations().unwrap();
     assert!(!exists(&txns, 101));
     let crashed = open(&volume.simulate_crash(volume.vdl()));
-    crashed.sweep_relations().unwrap();
+    crashed.free_dead_relations().unwrap();
     assert!(!exists(&crashed, 103), "the crash ended its creator");
     running.commit().unwrap();
 }

@@ -18,13 +18,13 @@ use crate::ownership;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// If writes stall for this long, they may be waiting for log space. The archiver then stops holding back the read
 /// floor, provided that the unarchived records could fill a storage node's log.
-const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// If writes stall for this long, the archiver stops holding back the read floor, however few records are unarchived.
 /// The reason is that a storage node's log may be smaller than this writer's settings indicate.
 const LONG_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A generous bound on the log space that one record can take on the storage nodes. It is more than twice the size of
 /// six copies of a page, each with a block of padding.
-const LOG_BYTES_PER_RECORD: usize = 160 << 10;
+const MAX_LOG_BYTES_PER_RECORD: usize = 160 << 10;
 
 /// Holds back the read floor at the end of the archived log, until the last clone of this handle is dropped.
 #[derive(Clone)]
@@ -51,7 +51,7 @@ impl LogPin {
         let skipped_lsns = volume.vdl().get()..volume.status().next_lsn.get();
         let room = PinLimits {
             max_pinned_bytes,
-            max_safe_records: (log_bytes / LOG_BYTES_PER_RECORD) as u64,
+            max_safe_records: (log_bytes / MAX_LOG_BYTES_PER_RECORD) as u64,
             skipped_lsns,
         };
         thread.spawn(move || run_pin_loop(&volume, &follower, &archived, &room))?;
@@ -90,7 +90,7 @@ fn run_pin_loop(volume: &Volume, follower: &LogFollower, archived: &Weak<AtomicU
         follower.release_up_to(after);
         // A clone can detach from its origin only after the read floor has passed all its pages.
         let must_yield = follower.retained_bytes() >= limits.max_pinned_bytes
-            || moved.elapsed() >= STALL_TIMEOUT && limits.may_fill_log(after, vdl)
+            || moved.elapsed() >= WRITE_STALL_TIMEOUT && limits.may_fill_log(after, vdl)
             || moved.elapsed() >= LONG_STALL_TIMEOUT
             || follower.is_disk_low()
             || volume.origin_lsn().is_some();

@@ -6,7 +6,7 @@ mod scrub;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use redoubt_client::{RECORD_RANGE_BYTES, RecordRange};
+use redoubt_client::{MAX_RECORD_RANGE_BYTES, RecordRange};
 use redoubt_crypto::KeyId;
 use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::ClockStamp;
@@ -29,7 +29,7 @@ pub(super) use scrub::ScrubState;
 /// The longest time between two maintenance runs, which delete expired objects and start base backups. Maintenance also
 /// runs whenever the archive has grown by a fixed fraction of its size limit.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
-const MAINTENANCE_RUNS_PER_LIMIT: u32 = 32;
+const MAINTENANCE_RUNS_PER_SIZE_LIMIT: u32 = 32;
 /// How many objects of a full base backup are read back, to check them, before an incremental backup uses it as its
 /// parent.
 const PARENT_PARTS_TO_CHECK: usize = 64;
@@ -64,7 +64,7 @@ pub(super) struct ArchiveSession<'a> {
     /// How many record batches the next log object may contain.
     max_batches: usize,
     /// Whether the catalog includes orphans: page image objects that no base backup's manifest refers to.
-    has_listed_orphans: bool,
+    catalog_includes_orphans: bool,
     /// When the log was last flushed to the archive.
     last_flush: Instant,
     last_maintenance_time_and_size: (Instant, u64),
@@ -81,7 +81,7 @@ impl<'a> ArchiveSession<'a> {
         let OwnedFolder { store, catalog, .. } = &folder;
         store.clear_staging_folder()?;
         let (window, unfinished) = (catalog.restore_windows().pop(), catalog.unfinished_base_backup());
-        let end = unfinished.map(|(_, end)| end).or(window.map(|window| window.to));
+        let end = unfinished.map(|(_, end)| end).or(window.map(|window| window.latest));
         let archived_end = end.unwrap_or(PointInTime { lsn: worker.volume.vdl(), time: Time(0) });
         let archived_config_files = catalog
             .names_of_kind(ObjectKind::ConfigFiles)
@@ -92,11 +92,11 @@ impl<'a> ArchiveSession<'a> {
             .filter_map(|kind| catalog.names_of_kind(kind).next_back());
         let is_current = |name: &ObjectName| {
             name.kind == ObjectKind::BaseBackup && unfinished.is_some()
-                || store.has_current_key(name).unwrap_or(true)
+                || store.uses_current_key(name).unwrap_or(true)
         };
         let master_key_id = store.current_key()?.filter(|_| newest.all(is_current));
         let (window_start, now) = (
-            window.filter(|window| window.to.lsn == archived_end.lsn).map(|window| window.from),
+            window.filter(|window| window.latest.lsn == archived_end.lsn).map(|window| window.earliest),
             Instant::now(),
         );
         let mut shift = Self {
@@ -109,7 +109,7 @@ impl<'a> ArchiveSession<'a> {
             next_merge_check_count: 0,
             unmergeable_objects: BTreeSet::new(),
             max_batches: 1,
-            has_listed_orphans: false,
+            catalog_includes_orphans: false,
             archived_config_files,
             master_key_id,
             last_flush: now,
@@ -149,7 +149,7 @@ impl<'a> ArchiveSession<'a> {
         if self.last_maintenance_time_and_size.0.elapsed() >= maintenance_interval(&limits)
             || self.folder.catalog.total_bytes()
                 >= self.last_maintenance_time_and_size.1
-                    + limits.max_size_bytes / u64::from(MAINTENANCE_RUNS_PER_LIMIT)
+                    + limits.max_size_bytes / u64::from(MAINTENANCE_RUNS_PER_SIZE_LIMIT)
         {
             self.run_maintenance(&limits)?;
         }
@@ -183,7 +183,7 @@ impl<'a> ArchiveSession<'a> {
     }
 
     fn has_backlog(&self) -> bool {
-        self.worker.follower.retained_bytes() >= RECORD_RANGE_BYTES
+        self.worker.follower.retained_bytes() >= MAX_RECORD_RANGE_BYTES
     }
 
     /// Archives the remaining log before the writer stops, including asynchronous commits.
@@ -290,12 +290,12 @@ impl<'a> ArchiveSession<'a> {
             let name = ObjectName { upto: stretch.last_lsn, time, ..self.new_object_name(ObjectKind::Log) };
             self.folder.put(name, &stretch.records)?;
             self.archived_end = name.end_point();
-            self.worker.pin.on_archived(name.upto);
+            self.worker.log_pin.on_archived(name.upto);
             self.head_updater.on_log_archived(&stretch.records);
             self.worker.follower.release_up_to(name.upto);
             self.worker.renew_throttle_lease();
             let quick_bytes = if begun.elapsed() < FAST_UPLOAD_TIME { stretch.records.len() } else { 0 };
-            self.max_batches = (quick_bytes / RECORD_RANGE_BYTES * 2).clamp(1, MAX_BATCHES_PER_OBJECT);
+            self.max_batches = (quick_bytes / MAX_RECORD_RANGE_BYTES * 2).clamp(1, MAX_BATCHES_PER_OBJECT);
             let mut status = self.worker.status.lock();
             status.archived_count += 1;
             status.busy_since = Some(Instant::now());
@@ -312,7 +312,7 @@ impl<'a> ArchiveSession<'a> {
             return Ok(None);
         };
         while all.last_lsn < vdl
-            && all.records.len() < self.max_batches * RECORD_RANGE_BYTES
+            && all.records.len() < self.max_batches * MAX_RECORD_RANGE_BYTES
             && let Some(more) = self.worker.follower.read_records(all.last_lsn, vdl)?
         {
             all.records.reserve_exact(more.records.len());
@@ -391,15 +391,15 @@ impl<'a> ArchiveSession<'a> {
         // After a key rotation, the old key must not be needed for longer than the retention time.
         let is_usable = name
             .parent_image_object_name(0)
-            .is_some_and(|images| self.folder.store.has_current_key(&images).unwrap_or(false));
-        if is_usable && self.default_if_unreadable(self.is_parent_valid(&name))? {
+            .is_some_and(|images| self.folder.store.uses_current_key(&images).unwrap_or(false));
+        if is_usable && self.default_if_unreadable(self.is_parent_backup_intact(&name))? {
             self.resume_backup(name)
         } else {
             self.begin_full_backup()
         }
     }
 
-    fn is_parent_valid(&self, base: &ObjectName) -> Result<bool> {
+    fn is_parent_backup_intact(&self, base: &ObjectName) -> Result<bool> {
         let parent = base.full_backup();
         let first = getrandom::u64().unwrap_or(0) % parent.part.max(1);
         let (store, parts) =
@@ -537,13 +537,15 @@ impl<'a> ArchiveSession<'a> {
             if expired.is_empty() {
                 return Ok(());
             }
-            if !self.has_listed_orphans {
+            if !self.catalog_includes_orphans {
                 self.folder.catalog.merge_from(self.folder.store.list_kinds(&[ObjectKind::Images])?);
-                self.has_listed_orphans = true;
+                self.catalog_includes_orphans = true;
             }
             self.folder.delete(&expired)?;
-            self.window_start =
-                self.window_start.and(self.folder.catalog.restore_windows().pop()).map(|window| window.from);
+            self.window_start = self
+                .window_start
+                .and(self.folder.catalog.restore_windows().pop())
+                .map(|window| window.earliest);
         }
     }
 
@@ -556,5 +558,5 @@ impl<'a> ArchiveSession<'a> {
 }
 
 fn maintenance_interval(limits: &ArchiveLimits) -> Duration {
-    MAINTENANCE_INTERVAL.min(limits.retention / MAINTENANCE_RUNS_PER_LIMIT)
+    MAINTENANCE_INTERVAL.min(limits.retention / MAINTENANCE_RUNS_PER_SIZE_LIMIT)
 }

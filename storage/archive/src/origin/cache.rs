@@ -36,9 +36,9 @@ static CACHE_LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
 
 /// The point-in-time image that a clone reads its unchanged pages from, with a cache of unpacked pages in a temporary
 /// file.
-pub struct CachedOrigin(Arc<Cache>);
+pub struct CachedOrigin(Arc<OriginCache>);
 
-struct Cache {
+struct OriginCache {
     origin: Origin,
     objects_by_part: BTreeMap<u64, Vec<ObjectName>>,
     file: ScratchFile,
@@ -57,7 +57,7 @@ struct SlotTable {
 
 #[derive(Default)]
 struct CachedPart {
-    slot: u64,
+    file_slot: u64,
     last_used_tick: AtomicU64,
     read_count: AtomicU64,
     /// The result of loading the page range: for each page, whether it was ever written. For an unwritten page, the
@@ -76,7 +76,7 @@ impl CachedOrigin {
         let origin = Origin::open(directory)?;
         let objects_by_part = std::mem::take(&mut origin.state.lock().index.parts);
         let file = ScratchFile::new(tempfile::tempfile_in(directory).map_err(scratch_error)?, PAGE_BYTES);
-        Ok(Self(Arc::new(Cache {
+        Ok(Self(Arc::new(OriginCache {
             origin,
             objects_by_part,
             file,
@@ -95,7 +95,7 @@ impl CachedOrigin {
         if !cache.objects_by_part.contains_key(&number) {
             return Ok(Page::never_written(id));
         }
-        let part = cache.pin(number);
+        let part = cache.pin_part(number);
         let read = cache.read(&part, id);
         match &read {
             Ok(_) if part.read_count.fetch_add(1, Relaxed) == PART_PAGES / 2 => self.read_ahead(number),
@@ -110,7 +110,7 @@ impl CachedOrigin {
     fn read_ahead(&self, number: u64) {
         for (&next, _) in self.0.objects_by_part.range(number + 1..=number + READ_AHEAD_PARTS) {
             if self.0.origin.source.is_some() && !self.0.table.lock().parts.contains_key(&next) {
-                let (cache, part) = (self.0.clone(), self.0.pin(next));
+                let (cache, part) = (self.0.clone(), self.0.pin_part(next));
                 let load = move || drop(cache.load(&part, next));
                 let _left_to_its_first_reader =
                     thread::Builder::new().name("redoubt-origin".into()).spawn(load);
@@ -133,8 +133,8 @@ impl CloneOrigin for CachedOrigin {
     }
 }
 
-impl Cache {
-    fn pin(&self, number: u64) -> Arc<CachedPart> {
+impl OriginCache {
+    fn pin_part(&self, number: u64) -> Arc<CachedPart> {
         let (slots, failure_lasts) = match self.origin.source {
             Some(_) => (MIN_SLOTS.max(CACHE_LIMIT_BYTES.load(Relaxed) / PART_BYTES), FAILURE_CACHE_TIME),
             None => (u64::MAX, Duration::ZERO),
@@ -148,7 +148,7 @@ impl Cache {
             return Ok(Page::never_written(id));
         }
         let mut bytes = Box::new([0; PAGE_BYTES]);
-        self.file.read(part.slot * PART_PAGES + within, &mut *bytes).map_err(scratch_error)?;
+        self.file.read(part.file_slot * PART_PAGES + within, &mut *bytes).map_err(scratch_error)?;
         let mut page = Page::from_box(bytes);
         page.verify_and_clear_checksum(id).map_err(scratch_error)?;
         Ok(page)
@@ -162,7 +162,7 @@ impl Cache {
                 .wait_while(&mut table, |table| table.running_load_count >= MAX_CONCURRENT_LOADS);
             table.running_load_count += 1;
             drop(table);
-            let unpacked = self.unpack_into_slot(number, part.slot);
+            let unpacked = self.unpack_into_slot(number, part.file_slot);
             self.table.lock().running_load_count -= 1;
             self.load_finished_condvar.notify_one();
             unpacked.map_err(|error| (error, Instant::now()))
@@ -190,13 +190,14 @@ impl SlotTable {
             // Threads that still reference the failed entry do not access the slot, so it can be reused.
             Some(part) => {
                 matches!(part.load_result.get(), Some(Err((_, at))) if at.elapsed() >= failure_cache_time)
-                    .then_some(part.slot)
+                    .then_some(part.file_slot)
             }
             None if count < slots => Some(count),
             None => Some(self.evict().unwrap_or(count)),
         };
-        self.parts
-            .extend(new_slot.map(|slot| (number, Arc::new(CachedPart { slot, ..CachedPart::default() }))));
+        self.parts.extend(
+            new_slot.map(|file_slot| (number, Arc::new(CachedPart { file_slot, ..CachedPart::default() }))),
+        );
         self.lru_clock += 1;
         let part = self.parts[&number].clone();
         part.last_used_tick.store(self.lru_clock, Relaxed);
@@ -207,7 +208,7 @@ impl SlotTable {
     fn evict(&mut self) -> Option<u64> {
         let idle = self.parts.iter().filter(|(_, part)| Arc::strong_count(part) == 1);
         let number = *idle.min_by_key(|(_, part)| part.last_used_tick.load(Relaxed))?.0;
-        self.parts.remove(&number).map(|part| part.slot)
+        self.parts.remove(&number).map(|part| part.file_slot)
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) const HEAD_OBJECT_KINDS: [ObjectKind; 3] =
 /// A head (the archive's copy of the log, sorted by page) is updated only when there is at least this much new log per
 /// page range of the volume. This minimum overrides `redoubt.archive_head_lag`, because an update may write one object
 /// per page range.
-const LOG_BYTES_PER_PART: u64 = 16 << 10;
+const MIN_LOG_BYTES_PER_PART: u64 = 16 << 10;
 /// If the archive is in an S3 bucket, a head (the archive's copy of the log, sorted by page) is only updated once there
 /// is this much new log per changed page range. The reason is that requests to a bucket cost money.
 const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
@@ -42,9 +42,9 @@ const THROTTLED_LAG_FACTOR: u64 = 16;
 const HEAD_BUDGET_DIVISOR: u64 = 4;
 /// The total size of the heads (copies of the log, sorted by page) is checked each time this many checkpoints of them
 /// have been saved.
-const CHECKPOINTS_PER_SIZE_CHECK: usize = 8;
+const CHECKPOINTS_PER_HEAD_SIZE_CHECK: usize = 8;
 /// The approximate compression ratio of archived log objects.
-const COMPRESSION_RATIO: u64 = 4;
+const LOG_COMPRESSION_RATIO: u64 = 4;
 
 /// Serialises the threads that update heads (copies of the log, sorted by page). An old thread may outlive the archive
 /// session that started it.
@@ -140,7 +140,8 @@ impl HeadUpdater {
             .collect();
         let least_bytes =
             limits.head_lag_bytes.max(self.changed_parts.len() as u64 * LOG_BYTES_PER_PART_IN_BUCKET);
-        let lag_bytes = bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * LOG_BYTES_PER_PART));
+        let lag_bytes =
+            bases.last().map_or(u64::MAX, |base| least_bytes.max(base.part * MIN_LOG_BYTES_PER_PART));
         let lags = if are_writers_waiting { THROTTLED_LAG_FACTOR } else { 1 };
         let due_bytes = lag_bytes.max(limits.head_lag_bytes.saturating_mul(lags));
         let (is_due, has_other_bases) =
@@ -153,7 +154,7 @@ impl HeadUpdater {
             damaged_objects: std::mem::take(&mut self.damaged_objects),
             commit_time: self.commit_time,
             // Only the stored sizes show how far behind an earlier writer left the head.
-            min_log_bytes: if is_due { 1 } else { lag_bytes / COMPRESSION_RATIO },
+            min_log_bytes: if is_due { 1 } else { lag_bytes / LOG_COMPRESSION_RATIO },
             max_total_bytes: limits.max_size_bytes / HEAD_BUDGET_DIVISOR,
             is_size_check_due: has_other_bases && self.base_backups.is_some(),
         };
@@ -212,7 +213,7 @@ impl HeadUpdate {
             let listed = Store::open_if_exists(newest.clone())?
                 .map(|head| head.list_kinds(&[ObjectKind::Index]))
                 .transpose()?;
-            Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_SIZE_CHECK)
+            Ok(listed.map_or(0, |listed| listed.names().len()) / CHECKPOINTS_PER_HEAD_SIZE_CHECK)
         };
         let before = reviews()?;
         if let Err(error) = self.advance(archive, least_bytes) {
@@ -282,7 +283,7 @@ impl HeadUpdate {
 /// hold are never deleted.
 fn can_repair_by_removal(archive: &Store, base: &ObjectName, object: &ObjectName) -> Result<bool> {
     let Some(head) = Store::open_if_exists(location(&archive.location, base))? else { return Ok(false) };
-    let Some(held) = held_objects(archive, &head)? else { return Ok(false) };
+    let Some(held) = objects_held_by_clones(archive, &head)? else { return Ok(false) };
     if !held.contains(object) {
         return head.has_object(object);
     }
@@ -305,7 +306,7 @@ fn open_heads(archive: &Store) -> Result<Vec<Store>> {
 /// `keep` gets a checkpoint's position, counted from the newest. Rule 14 in this crate's README explains the order of
 /// deletion.
 fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<()> {
-    if held_objects(archive, head)?.is_none() {
+    if objects_held_by_clones(archive, head)?.is_none() {
         return Ok(());
     }
     let all = head.list_kinds(&HEAD_OBJECT_KINDS)?;
@@ -326,7 +327,7 @@ fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool
     let (indexes, mut others): (Vec<ObjectName>, Vec<ObjectName>) =
         all.names().filter(|name| !needed.contains(name)).partition(|name| name.kind == ObjectKind::Index);
     head.delete(&indexes)?;
-    let Some(held) = held_objects(archive, head)? else { return Ok(()) };
+    let Some(held) = objects_held_by_clones(archive, head)? else { return Ok(()) };
     needed.extend(held.into_iter().filter(|name| all.contains(name)));
     others.retain(|name| !needed.contains(name));
     match head.location.directory().filter(|_| needed.is_empty()) {
@@ -339,7 +340,7 @@ fn prune_checkpoints(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool
 
 /// Returns the objects in `head` (a folder of log, sorted by page) that must be kept, because clones with a retention
 /// hold read them. Returns `None` if a clone may read any object in the folder.
-fn held_objects(archive: &Store, head: &Store) -> Result<Option<Vec<ObjectName>>> {
+fn objects_held_by_clones(archive: &Store, head: &Store) -> Result<Option<Vec<ObjectName>>> {
     let holds = holds::delete_expired_holds(archive)?;
     let on_head = holds.iter().filter(|hold| location(&archive.location, hold) == head.location);
     let objects: Option<Vec<_>> =

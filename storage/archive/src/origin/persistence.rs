@@ -16,7 +16,7 @@ use crate::point_in_time::Time;
 const MAX_OBJECTS_PER_PART: usize = 16;
 /// When the stored log records of a page range reach this size, they are applied to the range's page images. The images
 /// are never larger than this.
-const MAX_CHANGES_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
+const MAX_PART_LOG_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
 
 impl Origin {
     /// Saves this point-in-time image, so that it reopens at its current LSN. Pages can be read concurrently.
@@ -54,7 +54,7 @@ impl Origin {
         };
         let save = |part: &u64| {
             let objects = index.parts.get(part).cloned().unwrap_or_default();
-            Ok((*part, self.save_part(ObjectName { part: *part, ..name }, objects)?))
+            Ok((*part, self.save_page_range(ObjectName { part: *part, ..name }, objects)?))
         };
         let saved = parallel_map(&changed, save).collect::<Result<Vec<_>>>()?;
         index.parts.extend(saved);
@@ -71,19 +71,19 @@ impl Origin {
 
     /// Saves the unsaved log records of a page range, and returns the range's new list of objects. In the name of each
     /// new object, the `serial` field holds the size of the object's content.
-    fn save_part(&self, name: ObjectName, mut objects: Vec<ObjectName>) -> Result<Vec<ObjectName>> {
+    fn save_page_range(&self, name: ObjectName, mut objects: Vec<ObjectName>) -> Result<Vec<ObjectName>> {
         let (mut kind, mut content) =
             (ObjectKind::Changes, self.state.lock().unsaved_records[&name.part].clone());
         let changes = objects.iter().filter(|object| object.kind == ObjectKind::Changes);
         if changes.map(|object| object.serial).fold(content.len() as u64, u64::saturating_add)
-            >= MAX_CHANGES_BYTES
+            >= MAX_PART_LOG_BYTES
         {
             let pages = self.assemble_part(name.part, &std::mem::take(&mut objects), &content)?;
             (kind, content) =
                 (ObjectKind::Images, pages.iter().map(|page| &page.bytes()[..]).collect::<Vec<_>>().concat());
         } else if objects.len() >= MAX_OBJECTS_PER_PART {
             let newer = objects.split_off(first_index_to_merge(&objects));
-            content = [self.get_all(&newer)?.concat(), content].concat();
+            content = [self.read_objects(&newer)?.concat(), content].concat();
         }
         let name = ObjectName { kind, serial: content.len() as u64, ..name };
         self.store.put(&name, &content)?;

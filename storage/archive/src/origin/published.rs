@@ -48,7 +48,7 @@ impl Origin {
     ///
     /// # Errors
     /// When an object store fails, or the hold no longer exists.
-    pub fn publish(&self, directory: &Path, clone: &str) -> Result<Option<HoldRef>> {
+    pub fn publish_to_archive(&self, directory: &Path, clone: &str) -> Result<Option<HoldRef>> {
         let mut index = self.state.lock().index.clone();
         let Some(held) = index.held.take() else { return Ok(None) };
         let (archive, here) = (
@@ -64,7 +64,7 @@ impl Origin {
         index.published = Some(PublishedOrigin { held: held.clone(), own });
         share(&[index.write_as_newest(&self.store)?])?;
         self.state.lock().index = index;
-        holds::confirm(&archive, &held.hold, clone)?;
+        holds::confirm_hold(&archive, &held.hold, clone)?;
         fs::remove_file(directory.join(HOLD_FILE))
             .and_then(|()| File::open(directory)?.sync_all())
             .map_err(|error| self.store.location.store_error(error))?;
@@ -76,7 +76,7 @@ impl Origin {
     ///
     /// # Errors
     /// When something is missing, or the object store fails.
-    pub fn check_published(directory: &Path) -> Result<()> {
+    pub fn check_published_objects(directory: &Path) -> Result<()> {
         let (index, _) = OriginIndex::read_newest(&Store::open(directory.to_owned().into())?)?;
         let Some(published) = &index.published else { return Ok(()) };
         let (archive, hold) = (published.held.open_store()?, &published.held.hold);
@@ -123,7 +123,7 @@ pub(super) fn objects_read_by_clone(archive: &Store, hold: &ObjectName) -> Optio
 }
 
 /// Reads every object that a clone has stored in the archive under this retention hold, and returns the errors.
-pub(crate) fn verify(archive: &Store, hold: &ObjectName) -> Result<Vec<ArchiveError>> {
+pub(crate) fn verify_clone_objects(archive: &Store, hold: &ObjectName) -> Result<Vec<ArchiveError>> {
     let Some(index) = read_index(archive, hold)? else { return Ok(Vec::new()) };
     let Some(published) = &index.published else { return Ok(Vec::new()) };
     let (source, objects) = (published.source_in_archive(archive.clone())?, Vec::from_iter(index.objects()));

@@ -175,7 +175,7 @@ impl Origin {
     /// When the store fails, or the hold no longer exists.
     pub fn confirm_hold(&self, archive: &Archive, clone: &str) -> Result<()> {
         let held = self.state.lock().index.held.clone();
-        held.map_or(Ok(()), |held| holds::confirm(&archive.store, &held.hold, clone))
+        held.map_or(Ok(()), |held| holds::confirm_hold(&archive.store, &held.hold, clone))
     }
 
     /// Releases the retention hold, if any, of the point-in-time image in `directory`. The image may be partly created,
@@ -218,7 +218,7 @@ impl Origin {
 
     /// Reads the contents of the given objects of this origin (a clone's point-in-time image), from the local store or
     /// else from the archive.
-    pub(super) fn get_all(&self, names: &[ObjectName]) -> Result<Vec<Vec<u8>>> {
+    pub(super) fn read_objects(&self, names: &[ObjectName]) -> Result<Vec<Vec<u8>>> {
         let Some(source) = &self.source else {
             return names.iter().map(|name| self.store.get(name)).collect();
         };

@@ -70,7 +70,7 @@ impl Origin {
     /// When an object is damaged or missing.
     pub fn verify(&self) -> Result<()> {
         let objects: Vec<_> = self.state.lock().index.objects().collect();
-        parallel_map(&objects, |name| match self.get_all(&[*name]) {
+        parallel_map(&objects, |name| match self.read_objects(&[*name]) {
             // A concurrent save has replaced the object, and read it in doing so.
             Err(_) if !self.state.lock().index.parts[&name.part].contains(name) => Ok(()),
             read => read.map(drop),

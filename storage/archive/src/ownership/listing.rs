@@ -15,8 +15,8 @@ const LISTED_OBJECT_KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::Merge
 const OBJECTS_PER_LIST_REQUEST: usize = 1000;
 /// Controls how often the list of older log objects is saved again. A new list is due when the unlisted objects number
 /// at least the listed ones divided by this, or `OBJECTS_PER_LIST_REQUEST` if that is fewer.
-const GROWTH_DIVISOR: usize = 8;
-const MIN_NEW_OBJECTS: usize = 4;
+const LISTING_GROWTH_DIVISOR: usize = 8;
+const MIN_UNLISTED_OBJECTS: usize = 4;
 
 /// Builds the catalog from `saved`, a stored list of the older log objects, and from a listing of the newer objects.
 /// Older page images that no base backup refers to are not included. Also returns `saved` if it could be read.
@@ -24,7 +24,7 @@ pub(crate) fn load_catalog(
     store: &Store,
     saved: Option<ObjectName>,
 ) -> Result<(Catalog, Option<ObjectName>)> {
-    let mut catalog = store.list_by_manifests()?;
+    let mut catalog = store.catalog_from_manifests()?;
     let read = |name: ObjectName| Some((name, store.get_json::<Vec<(ObjectName, u64)>>(&name).ok()?));
     let (saved, objects) = saved.and_then(read).unzip();
     catalog.extend(objects.into_iter().flatten());
@@ -49,7 +49,9 @@ impl OwnedFolder {
             .filter(|name| name.after < end);
         let objects: Vec<_> = objects.map(|name| (*name, self.catalog.object_bytes(name))).collect();
         let saved = objects.iter().filter(|(name, _)| self.is_in_listing(name)).count();
-        if objects.len() - saved < (saved / GROWTH_DIVISOR).clamp(MIN_NEW_OBJECTS, OBJECTS_PER_LIST_REQUEST) {
+        if objects.len() - saved
+            < (saved / LISTING_GROWTH_DIVISOR).clamp(MIN_UNLISTED_OBJECTS, OBJECTS_PER_LIST_REQUEST)
+        {
             return Ok(());
         }
         self.confirm_ownership()?;

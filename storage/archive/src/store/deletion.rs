@@ -13,7 +13,7 @@ use crate::{holds, snapshot};
 /// # Errors
 /// When a clone has a retention hold on the archive, `is_clone_snapshot` is true for a snapshot's name, there are
 /// several volumes, or the store fails.
-pub fn destroy(location: Location, is_clone_snapshot: impl Fn(&str) -> bool) -> Result<bool> {
+pub fn destroy_archive(location: Location, is_clone_snapshot: impl Fn(&str) -> bool) -> Result<bool> {
     let found = Store::open_if_exists(location)?.map(Store::into_single_volume).transpose()?;
     let Some(store) = found.filter(Store::is_volume_folder) else { return Ok(false) };
     ensure_no_holds(&store)?;

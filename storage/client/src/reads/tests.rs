@@ -66,7 +66,7 @@ fn lagging_or_unresponsive_segments_are_retried() {
         let segments = MockSegments { reads: ReadTracker::default(), rejections: Mutex::new(lists) };
         assert_eq!(segments.read_page(page, read_point).map(drop), expect, "{refusals:?}");
     };
-    let by = VolumeEpoch::new(9);
+    let newer_epoch = VolumeEpoch::new(9);
     check(&[&[BEHIND_REJECTION, BEHIND_REJECTION], &[RejectReason::NoPages]], Ok(()));
     check(&[&[NO_RESPONSE], &[RejectReason::NoPages], &[NO_RESPONSE]], Ok(()));
     // A node's page images may be newer than the read point even though the read floor is not.
@@ -75,5 +75,8 @@ fn lagging_or_unresponsive_segments_are_retried() {
         &[&[TOO_OLD_REJECTION], &[BEHIND_REJECTION, TOO_OLD_REJECTION]],
         Err(VolumeError::ReadPointTooOld { page, read_point, read_floor: Lsn::MAX }),
     );
-    check(&[&[RejectReason::Fenced { current: by }], &[BEHIND_REJECTION]], Err(VolumeError::Fenced { by }));
+    check(
+        &[&[RejectReason::Fenced { current: newer_epoch }], &[BEHIND_REJECTION]],
+        Err(VolumeError::Fenced { newer_epoch }),
+    );
 }

@@ -8,7 +8,7 @@ use redoubt_page::{Lsn, PageId};
 use redoubt_protocol::{Message, SegmentId};
 
 /// How often a slow recovery logs its progress.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+const PROGRESS_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct ProgressTracker {
     /// Each segment's progress during recovery: its SCL, and the furthest page whose image it has requested from a peer
@@ -37,7 +37,7 @@ impl ProgressTracker {
         if before < Some((scl, page)) {
             self.positions.insert(segment, (scl, page));
             self.last_progress_at = now;
-            if now >= self.last_logged_at + REPORT_INTERVAL {
+            if now >= self.last_logged_at + PROGRESS_REPORT_INTERVAL {
                 self.last_logged_at = now;
                 tracing::info!(segment = segment.get(), %scl, page = page.map(PageId::get), "the volume is being recovered");
             }

@@ -29,7 +29,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One attempt to open a volume, under one epoch.
 pub(super) struct Recovery {
-    pub(super) machine: RecoveryCore,
+    pub(super) state_machine: RecoveryCore,
     epoch: VolumeEpoch,
     metadata: Arc<dyn MetadataStore>,
     transport: Arc<dyn Transport>,
@@ -55,11 +55,11 @@ impl Recovery {
         let stored = StoredLayout { counters: record.counters(), active_nodes: record.nodes.clone(), groups };
         // Leave the highest bits clear, because they identify the component that owns a request ID.
         let claim = RequestId::new(RandomState::new().hash_one(0) >> 10 | 1);
-        let machine =
+        let state_machine =
             RecoveryCore::start_with_verification(claim, record.lsn_allocation_limit, &options.nodes, stored);
-        let (nodes, now, epoch) = (segment_nodes(&machine), Instant::now(), record.volume_epoch);
+        let (nodes, now, epoch) = (segment_nodes(&state_machine), Instant::now(), record.volume_epoch);
         Ok(Self {
-            machine,
+            state_machine,
             epoch,
             metadata,
             transport,
@@ -75,9 +75,9 @@ impl Recovery {
     /// soon as pages can be read.
     pub(super) fn run(&mut self, changes: &MembershipDriver, reads_early: bool) -> Result<(), OpenError> {
         let begun = Instant::now();
-        while !self.machine.is_readable() {
+        while !self.state_machine.is_readable() {
             if reads_early && begun.elapsed() >= EARLY_READS_DELAY {
-                self.machine.request_early_reads();
+                self.state_machine.request_early_reads();
             }
             self.step(changes)?;
         }
@@ -87,11 +87,11 @@ impl Recovery {
     /// Whether this recovery attempt failed because the metadata store's contents were stale.
     pub(super) fn failed_on_stale_metadata(&self) -> bool {
         [RecoveryState::Fenced(self.epoch), RecoveryState::Undecidable(DecisionError::LayoutChanged)]
-            .contains(self.machine.state())
+            .contains(self.state_machine.state())
     }
 
     pub(super) fn is_done(&self) -> bool {
-        *self.machine.state() == RecoveryState::Open
+        *self.state_machine.state() == RecoveryState::Open
     }
 
     /// Continues recovery on a background thread while the volume serves reads, and enables writes at the end.
@@ -100,14 +100,16 @@ impl Recovery {
         core: Arc<VolumeCore>,
         read_lease: Duration,
     ) -> Result<(), OpenError> {
-        tracing::warn!("the volume serves reads, and commits wait: {}", describe_stall(&self.machine));
+        tracing::warn!("the volume serves reads, and commits wait: {}", describe_stall(&self.state_machine));
         let (tell, told) = mpsc::channel::<()>();
         let finish = move || {
             let _no_growth = core.unfinished_group.lock();
             drop(tell);
             match self.finish(&core, read_lease) {
                 Ok(()) => self.enable_writes(&core),
-                Err(OpenError::Superseded { by }) => core.terminate(VolumeError::Fenced { by }),
+                Err(OpenError::Superseded { newer_epoch }) => {
+                    core.terminate(VolumeError::Fenced { newer_epoch })
+                }
                 Err(error) => core.terminate(VolumeError::Unavailable(error.to_string())),
             }
         };
@@ -121,9 +123,9 @@ impl Recovery {
 
     fn finish(&mut self, core: &VolumeCore, read_lease: Duration) -> Result<(), OpenError> {
         let mut sealed_at = Instant::now();
-        self.machine.set_history_deferred(true);
+        self.state_machine.set_history_deferred(true);
         while !self.is_done() {
-            let was_sealed = self.machine.is_sealed();
+            let was_sealed = self.state_machine.is_sealed();
             if let Some(error) = core.waiters.terminal_error() {
                 return Err(super::into_open_error(error));
             } else if !was_sealed {
@@ -132,7 +134,7 @@ impl Recovery {
             }
             self.step(&core.membership_changes)?;
             match was_sealed {
-                true => self.machine.set_history_deferred(sealed_at.elapsed() < read_lease),
+                true => self.state_machine.set_history_deferred(sealed_at.elapsed() < read_lease),
                 false => sealed_at = Instant::now(),
             }
         }
@@ -141,7 +143,7 @@ impl Recovery {
 
     fn enable_writes(&self, core: &Arc<VolumeCore>) {
         let mut writing = core.write_state.lock();
-        self.machine.update_writer_memberships(&mut writing.writer);
+        self.state_machine.update_writer_memberships(&mut writing.writer);
         (0..writing.writer.group_count() as u32).for_each(|pg| writing.connect_group(PgId::new(pg)));
         drop(writing);
         core.is_recovering.store(false, Ordering::SeqCst);
@@ -153,24 +155,24 @@ impl Recovery {
 
     /// Sends the pending messages, then processes either the received messages or a tick.
     fn step(&mut self, changes: &MembershipDriver) -> Result<(), OpenError> {
-        let Self { machine, transport, receiver, .. } = self;
-        let outputs = std::iter::from_fn(|| machine.poll_output());
+        let Self { state_machine, transport, receiver, .. } = self;
+        let outputs = std::iter::from_fn(|| state_machine.poll_output());
         transport.send_all(
             outputs.filter_map(|(to, message)| Some((*self.nodes.get(&to.segment)?, message))).collect(),
         );
-        machine
+        state_machine
             .poll_lookups()
             .into_iter()
             .for_each(|ask| transport.send(ask.node, Message::SegmentLookup(ask)));
-        match machine.state() {
-            RecoveryState::Fenced(by) => return Err(OpenError::Superseded { by: *by }),
+        match state_machine.state() {
+            RecoveryState::Fenced(by) => return Err(OpenError::Superseded { newer_epoch: *by }),
             // The next tick adopts the newer membership.
             RecoveryState::Undecidable(DecisionError::NewerMembership(_)) => {}
             RecoveryState::Undecidable(undecided) => return Err(undecided.clone().into()),
             _ => {}
         }
         let is_late = self.progress.last_progress_at.elapsed() >= STALL_TIMEOUT;
-        if let Some(reason) = receiver.failure().or_else(|| is_late.then(|| describe_stall(machine))) {
+        if let Some(reason) = receiver.failure().or_else(|| is_late.then(|| describe_stall(state_machine))) {
             return Err(OpenError::Unavailable(reason));
         }
         match receiver.recv_until(self.next_tick) {
@@ -182,13 +184,14 @@ impl Recovery {
                     self.progress.on_message(message, Instant::now());
                     changes.on_message(message);
                 }
-                machine.on_messages(&messages);
+                state_machine.on_messages(&messages);
             }
             None => {
-                machine.on_tick();
+                state_machine.on_tick();
                 let unreachable = receiver.shared.unreachable_nodes.lock().clone();
-                if changes.tick_recovery(machine, &unreachable, &*self.metadata, &**transport) {
-                    (self.nodes, self.progress.last_progress_at) = (segment_nodes(machine), Instant::now());
+                if changes.tick_recovery(state_machine, &unreachable, &*self.metadata, &**transport) {
+                    (self.nodes, self.progress.last_progress_at) =
+                        (segment_nodes(state_machine), Instant::now());
                 }
                 self.next_tick = Instant::now() + self.tick_interval;
             }
@@ -206,7 +209,7 @@ impl VolumeCore {
             self.lease_confirmation.on_status(status, &writing.writer);
             if status.volume_epoch > writing.writer.volume_epoch() {
                 drop(writing);
-                self.terminate(VolumeError::Fenced { by: status.volume_epoch });
+                self.terminate(VolumeError::Fenced { newer_epoch: status.volume_epoch });
             }
         }
         self.handle_response(message) || self.waiters.terminal_error().is_some()

@@ -29,7 +29,7 @@ fn scrubbing_continues_during_a_coalescing_backlog() {
 
     // Tick the shard at each flush, so that each flush appears to take a second.
     let (shard, (sender, at_flushes)) = (cluster.shards().remove(0), mpsc::channel());
-    counting.on_page_flush.get_or_init(|| {
+    counting.on_page_file_flush.get_or_init(|| {
         Box::new(move || {
             shard.periodic_tick(Duration::ZERO);
             sender.send(shard.counters()).ok();

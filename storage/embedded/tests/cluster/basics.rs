@@ -89,7 +89,7 @@ fn unawaited_records_are_written_with_the_next_awaited_one() {
 fn a_directory_is_used_by_one_cluster_at_a_time() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let refused = EmbeddedCluster::create(directory.path(), small_options());
-    assert!(matches!(refused, Err(ClusterError::Options(_))), "a log as small as in these tests");
+    assert!(matches!(refused, Err(ClusterError::InvalidOptions(_))), "a log as small as in these tests");
     let options = EmbeddedOptions { segment_pages: 16, ..EmbeddedOptions::default() };
     let mut model = Model::default();
     let absent = EmbeddedCluster::open(directory.path(), options);

@@ -61,11 +61,11 @@ fn start_and_write(
     let storage = CrashSimStorage::new();
     let (volume, cluster) =
         EmbeddedCluster::create_on_storage(storage.clone(), small_options()).expect("a new cluster");
-    append(random, model, &volume, steps);
+    append_random_mtrs(random, model, &volume, steps);
     (storage, volume, cluster)
 }
 
-fn append(random: &mut SeededRng, model: &mut Model, volume: &Volume, steps: u64) -> Lsn {
+fn append_random_mtrs(random: &mut SeededRng, model: &mut Model, volume: &Volume, steps: u64) -> Lsn {
     let mut last = volume.vdl();
     for step in 0..steps {
         let text = vec![b'a' + (step % 26) as u8; 1 + random.random_below(300) as usize];
@@ -107,7 +107,7 @@ fn corrupt_logs_of_two_nodes_are_detected_by_reads_and_repaired() {
     assert!(damage_log(&storage, &[2, 3]) > 40);
     model.check_all(&volume, volume.vdl());
     assert!(volume.status().damaged_reads > 0);
-    append(&mut random, &mut model, &volume, 100);
+    append_random_mtrs(&mut random, &mut model, &volume, 100);
     model.check_all(&volume, volume.vdl());
     cluster.shutdown().expect("a clean end");
 }
@@ -126,7 +126,7 @@ fn offline_corruption_of_any_two_nodes_logs_loses_nothing() {
                 .unwrap_or_else(|error| panic!("nodes {first} and {second} rotted: {error}"));
             assert_eq!(volume.vdl(), acknowledged, "nodes {first} and {second} rotted");
             model.check_all(&volume, acknowledged);
-            append(&mut random, &mut model, &volume, 50);
+            append_random_mtrs(&mut random, &mut model, &volume, 50);
             model.check_all(&volume, volume.vdl());
             cluster.shutdown().expect("a clean end");
         }
@@ -160,7 +160,7 @@ fn offline_corruption_of_single_blocks_is_repaired() {
         assert_eq!(volume.vdl(), acknowledged, "seed {seed}");
         model.check_all(&volume, acknowledged);
         // Write enough for the log to wrap around, which it can do only once the damaged nodes are fully repaired.
-        append(&mut random, &mut model, &volume, 6000);
+        append_random_mtrs(&mut random, &mut model, &volume, 6000);
         assert!(cluster.counters().chunks_recycled > 5, "seed {seed}: {:?}", cluster.counters());
         model.check_all(&volume, volume.vdl());
         let ready = volume.status().groups.iter().all(|group| group.segments.iter().all(|s| s.view.is_ready));
@@ -179,13 +179,13 @@ fn corrupt_page_images_are_repaired_from_the_other_nodes() {
     damage_pages(&storage, 1, 2);
     model.check_all(&volume, volume.vdl());
     assert!(cluster.counters().damage_found_count > 0);
-    append(&mut random, &mut model, &volume, 6000);
+    append_random_mtrs(&mut random, &mut model, &volume, 6000);
     model.check_all(&volume, volume.vdl());
     let last = volume.vdl();
     // Once these two stores are repaired, two others may be lost.
     let is_whole = |_| {
         model.check_all(&volume, last);
-        cluster.counters().stores_lost == 0
+        cluster.counters().unreadable_stores == 0
     };
     assert!((0..100_000).any(is_whole), "{:?}", cluster.counters());
     cluster.shutdown().expect("a clean end");
@@ -195,7 +195,7 @@ fn corrupt_page_images_are_repaired_from_the_other_nodes() {
         EmbeddedCluster::open_on_storage(storage.clone(), small_options()).expect("opened again");
     assert_eq!(volume.vdl(), last);
     model.check_all(&volume, last);
-    append(&mut random, &mut model, &volume, 6000);
+    append_random_mtrs(&mut random, &mut model, &volume, 6000);
     model.check_all(&volume, volume.vdl());
     cluster.shutdown().expect("a clean end");
 }
@@ -205,7 +205,7 @@ fn page_store_reverted_to_an_old_state_is_not_trusted() {
     let (mut random, mut model) = (SeededRng::new(8), Model::default());
     let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 3000);
     model.append_text(&volume, &(32..48).map(PageId::new).collect::<Vec<_>>(), b"before");
-    append(&mut random, &mut model, &volume, 6000);
+    append_random_mtrs(&mut random, &mut model, &volume, 6000);
     let old: Vec<(String, Vec<u8>)> = files_with_prefix(&storage, "pages/node-1-")
         .into_iter()
         .map(|name| (name.clone(), storage.durable_contents(&name).expect("there")))
@@ -214,7 +214,7 @@ fn page_store_reverted_to_an_old_state_is_not_trusted() {
     // These pages are changed once and then exist only as images, so nothing in the log contradicts an older image.
     let quiet: Vec<PageId> = (32..48).map(PageId::new).collect();
     model.append_text(&volume, &quiet, b"since then");
-    append(&mut random, &mut model, &volume, 8000);
+    append_random_mtrs(&mut random, &mut model, &volume, 8000);
     let last = volume.vdl();
     cluster.shutdown().expect("a clean end");
     // Simulate a device that reverts to its earlier content, in which every checksum is valid.
@@ -224,7 +224,7 @@ fn page_store_reverted_to_an_old_state_is_not_trusted() {
     let (volume, cluster) =
         EmbeddedCluster::open_on_storage(storage.clone(), small_options()).expect("opened again");
     model.check_all(&volume, last);
-    append(&mut random, &mut model, &volume, 3000);
+    append_random_mtrs(&mut random, &mut model, &volume, 3000);
     model.check_all(&volume, volume.vdl());
     cluster.shutdown().expect("a clean end");
 }
@@ -257,7 +257,7 @@ fn unreadable_sectors_are_treated_as_corruption() {
         EmbeddedCluster::open_on_storage(storage.clone(), small_options()).expect("opened again");
     assert_eq!(volume.vdl(), last);
     model.check_all(&volume, last);
-    append(&mut random, &mut model, &volume, 6000);
+    append_random_mtrs(&mut random, &mut model, &volume, 6000);
     model.check_all(&volume, volume.vdl());
     assert!(cluster.counters().damage_found_count > 0);
     cluster.shutdown().expect("a clean end");
@@ -283,7 +283,7 @@ fn scrubbing_repairs_pages_that_are_never_read() {
     let (mut random, mut model) = (SeededRng::new(11), Model::default());
     let (storage, volume, cluster) = start_and_write(&mut random, &mut model, 10);
     model.append_text(&volume, &(32..48).map(PageId::new).collect::<Vec<_>>(), b"never again");
-    append(&mut random, &mut model, &volume, 8000);
+    append_random_mtrs(&mut random, &mut model, &volume, 8000);
     cluster.shutdown().expect("a clean end");
     let mut options = small_options();
     options.shard_options.scrub_period_ticks = 40;

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use redoubt_crash_sim::{CrashSimLog, CrashSimPages, CrashSimStorage};
 use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage};
 
-type Hook = Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>;
+type FlushHook = Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>;
 
 /// A storage that counts the bytes read from logs and from page files.
 #[derive(Clone, Default)]
@@ -16,7 +16,7 @@ pub struct CountingStorage {
     pub log_bytes: Arc<AtomicU64>,
     pub page_bytes: Arc<AtomicU64>,
     /// Called on the shard's thread before a page file is flushed.
-    pub on_page_flush: Hook,
+    pub on_page_file_flush: FlushHook,
 }
 
 pub struct CountingDevice<D> {
@@ -80,7 +80,7 @@ impl PageDevice for CountingDevice<CrashSimPages> {
     }
 
     async fn flush(&self) -> io::Result<()> {
-        if let Some(hook) = self.counters.on_page_flush.get() {
+        if let Some(hook) = self.counters.on_page_file_flush.get() {
             hook();
         }
         self.device.flush().await

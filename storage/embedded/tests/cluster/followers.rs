@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use redoubt_client::{
-    Backpressure, DeferredThrottle, LogFollower, SessionWrites, ThrottleCause, Volume,
+    Backpressure, DeferThrottleGuard, LogFollower, SessionWrites, ThrottleCause, Volume,
     needs_throttle_admission,
 };
 use redoubt_crash_sim::CrashSimStorage;
@@ -14,7 +14,7 @@ use redoubt_page::{Lsn, Page, PageId, apply, records};
 
 use crate::model::{Model, small_options};
 
-fn write(model: &mut Model, volume: &Volume, rounds: u64) {
+fn write_rounds(model: &mut Model, volume: &Volume, rounds: u64) {
     for round in 0..rounds {
         let last =
             model.append_text(volume, &[round % 7, 20 + round % 30].map(PageId::new), &[round as u8; 900]);
@@ -51,7 +51,7 @@ fn check_throttle_ends(release: impl Fn(&LogFollower, Lsn, Backpressure)) {
     let mut wait = session.track_writes(|| {
         loop {
             assert!(follower.retained_bytes() < LIMIT_BYTES, "the follower loses records");
-            write(&mut model, &volume, 1);
+            write_rounds(&mut model, &volume, 1);
             let Some(mut wait) = needs_throttle_admission().then(|| volume.request_admission()).flatten()
             else {
                 continue;
@@ -67,7 +67,7 @@ fn check_throttle_ends(release: impl Fn(&LogFollower, Lsn, Backpressure)) {
     assert!(!needs_throttle_admission(), "the debt is the session's, and not the thread's");
     session.track_writes(|| {
         assert!(!wait.wait_briefly() && follower.retained_bytes() > LIMIT_BYTES / 2);
-        let deferred = DeferredThrottle::begin();
+        let deferred = DeferThrottleGuard::begin();
         assert!(!needs_throttle_admission());
         drop(deferred);
         assert!(needs_throttle_admission(), "it pays afterwards");
@@ -90,7 +90,7 @@ fn try_reserve_fails_for_a_writer_that_bypasses_the_throttle() {
     let mut model = Model::default();
     while volume.try_reserve(1, 100).expect("not fenced").is_some() {
         assert!(volume.status().redo_bytes < 2 << 20, "the fast path ignores the throttle");
-        write(&mut model, &volume, 1);
+        write_rounds(&mut model, &volume, 1);
     }
     drop(volume.reserve(1, 100).expect("it is admitted"));
     assert!(volume.try_reserve(1, 100).expect("not fenced").is_some());
@@ -102,14 +102,14 @@ fn the_log_is_followed_across_groups_and_writers() {
     let options = EmbeddedOptions { base_lsn: Lsn::new(1 << 40), ..small_options() };
     let (volume, cluster) =
         EmbeddedCluster::create_on_storage(storage.clone(), options).expect("a new cluster");
-    write(&mut model, &volume, 20);
+    write_rounds(&mut model, &volume, 20);
     assert!(volume.vdl() > options.base_lsn);
     cluster.shutdown().expect("a clean end");
     let (volume, _cluster) =
         EmbeddedCluster::open_on_storage(storage, small_options()).expect("opened again");
     let follower = volume.follow_log(0, || {});
     let held = follower.pin_read_floor(volume.vdl());
-    write(&mut model, &volume, 150);
+    write_rounds(&mut model, &volume, 150);
     model.check_all(&volume, held);
     assert!(follower.retained_bytes() < 150 << 10);
     let first = *model.pages_by_mtr.keys().find(|cpl| **cpl > held).expect("there were more");
@@ -125,7 +125,7 @@ fn followers_read_from_memory_or_nodes_until_records_are_freed() {
         EmbeddedCluster::create_on_storage(CrashSimStorage::new(), small_options()).expect("a new cluster");
     let forgetful = volume.follow_log(0, || {});
     let keeping = volume.follow_log(64 << 20, || {});
-    write(&mut model, &volume, 1000);
+    write_rounds(&mut model, &volume, 1000);
     assert!(replay(&keeping, volume.vdl()) == Some(model.newest_pages));
     drop(keeping);
     assert!(replay(&forgetful, volume.vdl()).is_none());
@@ -133,6 +133,6 @@ fn followers_read_from_memory_or_nodes_until_records_are_freed() {
     let mut model = Model::default();
     let (volume, _cluster) =
         EmbeddedCluster::create_on_storage(CrashSimStorage::new(), small_options()).expect("a new cluster");
-    write(&mut model, &volume, 40);
+    write_rounds(&mut model, &volume, 40);
     assert!(replay(&volume.follow_log(0, || {}), volume.vdl()) == Some(model.newest_pages));
 }

@@ -18,7 +18,7 @@ const PAGES: u64 = 45;
 const PAGE_STORE_COUNT: u64 = 3;
 const COALESCE_THRESHOLD_CHUNKS: u64 = 8;
 
-fn start() -> (Volume, ClusterHandle) {
+fn start_cluster() -> (Volume, ClusterHandle) {
     let shard_options = ShardOptions {
         log_bytes: 32 << 20,
         coalesce_threshold_chunks: COALESCE_THRESHOLD_CHUNKS as usize,
@@ -40,7 +40,7 @@ fn change_all_pages(model: &mut Model, volume: &Volume) {
 
 #[test]
 fn a_hot_page_is_written_to_three_stores_once_per_coalescing_round() {
-    let ((volume, cluster), mut model) = (start(), Model::default());
+    let ((volume, cluster), mut model) = (start_cluster(), Model::default());
     while cluster.counters().chunks_recycled < 3 * COALESCE_THRESHOLD_CHUNKS {
         change_all_pages(&mut model, &volume);
     }
@@ -52,7 +52,7 @@ fn a_hot_page_is_written_to_three_stores_once_per_coalescing_round() {
 
 #[test]
 fn pages_that_are_read_again_and_again_get_images() {
-    let ((volume, cluster), mut model) = (start(), Model::default());
+    let ((volume, cluster), mut model) = (start_cluster(), Model::default());
     change_all_pages(&mut model, &volume);
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
@@ -68,7 +68,7 @@ fn pages_that_are_read_again_and_again_get_images() {
 
 #[test]
 fn pages_with_dozens_of_records_get_images_from_reads_under_writes_too() {
-    let ((volume, cluster), mut model) = (start(), Model::default());
+    let ((volume, cluster), mut model) = (start_cluster(), Model::default());
     let pages: Vec<PageId> = (0..PAGES).map(PageId::new).collect();
     for turn in 0..40 {
         let last = model.append_text(&volume, &pages, &[turn; 40]);
@@ -298,8 +298,8 @@ fn bulk_load_is_stored_without_reading_its_log_back() {
 
 #[test]
 fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
-    const RECORDS: u64 = 24_000;
-    const MTR_RECORDS: usize = 50;
+    const RECORD_COUNT: u64 = 24_000;
+    const RECORDS_PER_MTR: usize = 50;
     const RECORD_BYTES: u64 = 100;
     let shard_options = ShardOptions {
         log_bytes: 64 << 20,
@@ -317,9 +317,9 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
     // As in an index that grows under a bulk UPDATE, each chunk is the first to change a few pages. The read floor holds
     // coalescing back meanwhile.
     // Each mini-transaction is flushed on its own, so that the sizes of the log's blocks do not depend on timing.
-    for record in (0..RECORDS).step_by(MTR_RECORDS) {
+    for record in (0..RECORD_COUNT).step_by(RECORDS_PER_MTR) {
         let mut pages = std::collections::BTreeSet::new();
-        while pages.len() < MTR_RECORDS {
+        while pages.len() < RECORDS_PER_MTR {
             pages.insert(PageId::new(random.random_below(200 + record / 60) * 7919 % 2048));
         }
         let last = model.append_texts(&volume, &Vec::from_iter(pages), || {
@@ -335,7 +335,7 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
         assert!(Instant::now() < deadline, "{:?}", cluster.counters());
         std::thread::yield_now();
     }
-    let passes = (storage.log_bytes.load(Ordering::Relaxed) - before) / (RECORDS * RECORD_BYTES);
+    let passes = (storage.log_bytes.load(Ordering::Relaxed) - before) / (RECORD_COUNT * RECORD_BYTES);
     assert!(passes <= 6, "the records were read {passes} times");
     model.check_all(&volume, volume.vdl());
 }

@@ -53,7 +53,8 @@ impl Model {
     ) -> Lsn {
         let highest = pages.iter().max().expect("a mini-transaction has a page");
         volume.reserve_pages(*highest).expect("the volume grows");
-        let mut records: Vec<PendingRecord> = pages.iter().map(|page| self.change(*page, &text())).collect();
+        let mut records: Vec<PendingRecord> =
+            pages.iter().map(|page| self.change_page(*page, &text())).collect();
         let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();
         let reservation = volume.reserve(records.len() as u32, bytes as u32).expect("there is room");
         let mut changed = Vec::new();
@@ -82,7 +83,7 @@ impl Model {
     }
 
     /// Changes a page in the model and returns the change's record.
-    fn change(&mut self, page: PageId, text: &[u8]) -> PendingRecord {
+    fn change_page(&mut self, page: PageId, text: &[u8]) -> PendingRecord {
         let image = self.newest_pages.entry(page).or_insert_with(|| Page::never_written(page));
         let mut ops = OpsBuf::new();
         let mut record = |op: Op<'_>, image: &mut Page| {

@@ -53,7 +53,7 @@ fn files_stop_growing_and_pages_stay_correct() {
 
 #[test]
 fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
-    const RECORDS: u64 = 2500;
+    const RECORD_COUNT: u64 = 2500;
     const TEXT_BYTES: u64 = 200;
     let (storage, mut model, mut random) = (CrashSimStorage::new(), Model::default(), SeededRng::new(4));
     let (volume, cluster) =
@@ -61,7 +61,7 @@ fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
     // The read floor stays at the beginning, so nothing is coalesced yet. Flushes are held so that the blocks are full.
     let mut last = model.append_text(&volume, &[PageId::new(0)], b"first");
     storage.pause_flushes();
-    for _ in 0..RECORDS {
+    for _ in 0..RECORD_COUNT {
         let text: Vec<u8> = (0..TEXT_BYTES).map(|_| random.random_below(256) as u8).collect();
         last = model.append_text(&volume, &[PageId::new(random.random_below(16))], &text);
     }
@@ -78,7 +78,7 @@ fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
     }
     // If coalescing went page by page, each of the sixteen pages would read every block.
     let read_bytes = storage.read_bytes() - before_bytes;
-    assert!(read_bytes < 8 * RECORDS * TEXT_BYTES, "{read_bytes} bytes were read");
+    assert!(read_bytes < 8 * RECORD_COUNT * TEXT_BYTES, "{read_bytes} bytes were read");
     model.check_all(&volume, last);
     cluster.shutdown().expect("a clean end");
 }
@@ -110,7 +110,7 @@ fn full_log_blocks_writers_and_loses_nothing() {
     volume.wait_durable_blocking(last).expect("durable");
     // The read floor stays here, which prevents coalescing, until the writer is blocked.
     let floor = last;
-    let _unthrottled = redoubt_client::DeferredThrottle::begin();
+    let _unthrottled = redoubt_client::DeferThrottleGuard::begin();
     while let Some(_room) = volume.try_reserve(2, 8000).expect("not fenced") {
         drop(_room);
         let text = vec![b'x'; 1 + random.random_below(900) as usize];

@@ -18,7 +18,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The size of a disk sector, which is also the length of the footer at the end of a log chunk.
 const SECTOR_BYTES: usize = 512;
 /// The page that every mini-transaction changes.
-const BUSY_PAGE: PageId = PageId::new(0);
+const HOT_PAGE: PageId = PageId::new(0);
 /// The test changes one page constantly. After this many log chunks, that page has enough records for the node to write
 /// an image of it.
 const CHUNKS_PER_IMAGE: u64 = 6;
@@ -26,7 +26,7 @@ const CHUNKS_PER_IMAGE: u64 = 6;
 const INDEXING_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of bytes that startup reads of a full log chunk: its beginning, its first block if that is
 /// longer, its footer, and its summary, which is mostly the Bloom filter.
-const MAX_READ_PER_FULL_CHUNK: u64 = 4096 + (20 << 10) + 512 + (48 << 10);
+const MAX_READ_BYTES_PER_FULL_CHUNK: u64 = 4096 + (20 << 10) + 512 + (48 << 10);
 
 /// Returns options under which `coalesce_threshold_chunks` chunks may fill up before they are coalesced into images.
 fn options_with_threshold(coalesce_threshold_chunks: usize) -> EmbeddedOptions {
@@ -86,7 +86,7 @@ struct StartupCost {
     page_bytes: u64,
     /// The number of log bytes that one node reads after the restart, to serve the first read of the page that the test
     /// changed constantly.
-    busy_page_bytes: u64,
+    hot_page_read_bytes: u64,
 }
 
 /// Fills `chunks` chunks, kills the machine, and measures the cost of restarting.
@@ -98,7 +98,7 @@ fn measure_startup(chunks: u64) -> StartupCost {
     let (mut step, mut image_due) = (0, CHUNKS_PER_IMAGE + 1);
     let mut switched = wait_for_superblock_commit(&counting.storage, None);
     while cluster.counters().chunks_in_use < chunks {
-        let pages = [BUSY_PAGE, PageId::new(1 + step % 45)];
+        let pages = [HOT_PAGE, PageId::new(1 + step % 45)];
         let last = model.append_text(&volume, &pages, &[b'a' + (step % 26) as u8; 700]);
         if step % 16 == 0 {
             volume.wait_durable_blocking(last).expect("durable");
@@ -125,28 +125,28 @@ fn measure_startup(chunks: u64) -> StartupCost {
     let (log_bytes, page_bytes) = (read(&counting.log_bytes), read(&counting.page_bytes));
     assert!(volume.vdl() >= acknowledged);
     assert_eq!(cluster.counters().images_written, 0, "nothing was replayed");
-    volume.read_page(BUSY_PAGE, volume.vdl()).expect("readable");
+    volume.read_page(HOT_PAGE, volume.vdl()).expect("readable");
     // A slow read is hedged to the other nodes, and each of them reads its own copies.
     let nodes = if volume.status().hedged_reads == 0 { 1 } else { 6 };
-    let busy_page_bytes = (read(&counting.log_bytes) - log_bytes) / nodes;
+    let hot_page_read_bytes = (read(&counting.log_bytes) - log_bytes) / nodes;
     model.roll_back_to(volume.vdl());
     model.check_all(&volume, volume.vdl());
-    StartupCost { log_bytes, page_bytes, busy_page_bytes }
+    StartupCost { log_bytes, page_bytes, hot_page_read_bytes }
 }
 
 #[test]
 fn startup_reads_only_the_log_tail_and_chunk_summaries() {
     for chunks in [4, 8].map(|images| images * CHUNKS_PER_IMAGE + 2) {
-        let StartupCost { log_bytes, page_bytes, busy_page_bytes } = measure_startup(chunks);
+        let StartupCost { log_bytes, page_bytes, hot_page_read_bytes } = measure_startup(chunks);
         // Allow for the chunk that was being written, one more that may have been filled meanwhile, and the beginning
         // of each spare chunk.
-        let most = 2 * CHUNK_BYTES as u64 + (chunks + 3) * MAX_READ_PER_FULL_CHUNK;
+        let most = 2 * CHUNK_BYTES as u64 + (chunks + 3) * MAX_READ_BYTES_PER_FULL_CHUNK;
         assert!(log_bytes <= most, "{log_bytes} bytes were read of {chunks} chunks, {most} are enough");
         assert!(page_bytes <= 6 * 64 * 1024, "{page_bytes} bytes of page files were read");
         // The busy page has records in every chunk, and a sixth of each chunk belongs to one node.
         assert!(
-            busy_page_bytes <= 3 << 20,
-            "{busy_page_bytes} bytes were read for one page of {chunks} chunks"
+            hot_page_read_bytes <= 3 << 20,
+            "{hot_page_read_bytes} bytes were read for one page of {chunks} chunks"
         );
     }
 }

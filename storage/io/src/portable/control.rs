@@ -211,12 +211,12 @@ mod tests {
     use super::*;
 
     /// A mock disk with `free_bytes` free. A write needs 10 bytes and the reserve 20.
-    struct Disk {
+    struct MockDisk {
         free_bytes: u64,
         reserve_bytes: u64,
     }
 
-    impl ReservedSpace for Disk {
+    impl ReservedSpace for MockDisk {
         fn release(&mut self) -> io::Result<()> {
             self.free_bytes += std::mem::take(&mut self.reserve_bytes);
             Ok(())
@@ -235,9 +235,9 @@ mod tests {
     #[test]
     fn a_full_disk_is_written_from_the_reserve() {
         let check = |free_bytes: u64, reserve_bytes: u64, expected: Option<(u64, u64)>| {
-            let disk = std::cell::RefCell::new(Disk { free_bytes, reserve_bytes });
-            struct Shared<'a>(&'a std::cell::RefCell<Disk>);
-            impl ReservedSpace for Shared<'_> {
+            let disk = std::cell::RefCell::new(MockDisk { free_bytes, reserve_bytes });
+            struct SharedMockDisk<'a>(&'a std::cell::RefCell<MockDisk>);
+            impl ReservedSpace for SharedMockDisk<'_> {
                 fn release(&mut self) -> io::Result<()> {
                     self.0.borrow_mut().release()
                 }
@@ -245,7 +245,7 @@ mod tests {
                     self.0.borrow_mut().refill()
                 }
             }
-            let result = with_reserve(&mut Shared(&disk), || {
+            let result = with_reserve(&mut SharedMockDisk(&disk), || {
                 let mut disk = disk.borrow_mut();
                 disk.free_bytes = disk.free_bytes.checked_sub(10).ok_or(io::ErrorKind::StorageFull)?;
                 Ok(())

@@ -20,7 +20,7 @@ const LOST_WAKEUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the future returned by `make` on a new thread, with the backend's executor. Returns its output, or `None` on
 /// timeout. A future that hangs blocks only its own thread, not the test.
-fn drive<F, M, T>(device: IoBackend, make: M) -> Option<T>
+fn run_with_timeout<F, M, T>(device: IoBackend, make: M) -> Option<T>
 where
     M: FnOnce(DiskStorage) -> F + Send + 'static,
     F: Future<Output = T> + 'static,
@@ -127,7 +127,7 @@ fn wakers_may_be_kept_cloned_and_dropped_by_other_threads() {
             }
             kept
         });
-        let turned = drive(device, |_| async move {
+        let turned = run_with_timeout(device, |_| async move {
             for _ in 0..POLL_COUNT {
                 let mut is_first = true;
                 poll_fn(|context| {
@@ -151,7 +151,7 @@ fn wakers_may_be_kept_cloned_and_dropped_by_other_threads() {
 #[test]
 fn a_future_that_keeps_waking_itself_lets_its_writes_complete() {
     for device in available_backends() {
-        let written = drive(device, |storage| async move {
+        let written = run_with_timeout(device, |storage| async move {
             let log = storage.open_log("log", 1 << 20).await.expect("opens");
             let mut write = Box::pin(async move {
                 for turn in 0..20_u8 {
@@ -186,7 +186,7 @@ fn datagrams_and_deadlines_wake_a_task() {
                 (0..2).for_each(|_| _ = other.recv(&mut [0; 4]).expect("echoed"));
             }
         });
-        let woken = drive(device, |_| async move {
+        let woken = run_with_timeout(device, |_| async move {
             let mut watch = SocketWatch::new(&own).expect("a descriptor");
             let (mut echoed, mut deadline) = (0, Instant::now() + 2 * LOST_WAKEUP_TIMEOUT);
             poll_fn(|context| {
@@ -212,7 +212,7 @@ fn datagrams_and_deadlines_wake_a_task() {
 fn a_dropped_write_keeps_its_buffer_and_a_full_queue_loses_nothing() {
     const BLOCKS: u64 = 600;
     for device in available_backends() {
-        let checked = drive(device, |storage| async move {
+        let checked = run_with_timeout(device, |storage| async move {
             let log = storage.open_log("log", 2 * BLOCKS * 4096).await.expect("opens");
             let write = |block: u64, byte: u8| log.write_at(block * 4096, IoBuf::from_slice(&[byte; 4096]));
             (0..BLOCKS).for_each(|block| drop(write(block, 1).now_or_never()));
@@ -229,7 +229,7 @@ fn a_dropped_write_keeps_its_buffer_and_a_full_queue_loses_nothing() {
 #[test]
 fn lent_threads_perform_writes_and_lose_no_wakeups() {
     for device in available_backends() {
-        let ended = drive(device, move |storage| async move {
+        let ended = run_with_timeout(device, move |storage| async move {
             let log = storage.open_log("log", 4096).await.expect("a log");
             let (own, mut rounds, mut elsewhere) = (thread::current().id(), 0_usize, 0);
             let lenders = [(); 2].map(|()| {

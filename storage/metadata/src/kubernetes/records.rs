@@ -24,7 +24,7 @@ const SMALL_VALUE_BYTES: usize = 1024;
 #[derive(Clone, Default)]
 pub(super) struct Records {
     /// The revision of the last write.
-    revision: u64,
+    last_revision: u64,
     /// The random IDs of the most recent writes, newest first. A writer whose response was lost looks for its ID here.
     /// The value cannot identify the write, because two processes may write the same value.
     recent_write_ids: Vec<u64>,
@@ -41,11 +41,11 @@ impl Records {
     }
 
     pub(super) fn revision_of_write(&self, receipt: u64) -> Option<u64> {
-        self.revision.checked_sub(self.recent_write_ids.iter().position(|kept| *kept == receipt)? as u64)
+        self.last_revision.checked_sub(self.recent_write_ids.iter().position(|kept| *kept == receipt)? as u64)
     }
 
     pub(super) fn has_write_ids_since(&self, revision: u64) -> bool {
-        self.revision.saturating_sub(self.recent_write_ids.len() as u64) < revision
+        self.last_revision.saturating_sub(self.recent_write_ids.len() as u64) < revision
     }
 
     /// Encodes the records as they would be after writing `value` to `key`. Returns the revision of that write and the
@@ -56,12 +56,12 @@ impl Records {
         value: &[u8],
         receipt: u64,
     ) -> Result<(u64, Vec<u8>), MetadataError> {
-        let mut next = Self { revision: self.revision + 1, ..self.clone() };
+        let mut next = Self { last_revision: self.last_revision + 1, ..self.clone() };
         next.recent_write_ids.insert(0, receipt);
         next.recent_write_ids.truncate(MAX_WRITE_IDS);
         let before = next
             .values
-            .insert(key.into(), ValueWithRevision { revision: next.revision, value: value.into() });
+            .insert(key.into(), ValueWithRevision { revision: next.last_revision, value: value.into() });
         let (plain, mut packed) = (next.encode_uncompressed(), vec![FORMAT_VERSION]);
         packed.extend(
             zstd::bulk::compress(&plain, 0).map_err(|error| MetadataError::Failed(error.to_string()))?,
@@ -72,7 +72,7 @@ impl Records {
         if packed.len() > allowed(MAX_COMPRESSED_BYTES) || plain.len() > allowed(MAX_UNCOMPRESSED_BYTES) {
             return Err(MetadataError::Failed(format!("{key} does not fit: a Secret holds at most 1 MiB")));
         }
-        Ok((next.revision, packed))
+        Ok((next.last_revision, packed))
     }
 
     /// Decodes the records. Returns `None` if the bytes are corrupt. Empty input is a new store.
@@ -88,18 +88,18 @@ impl Records {
             .ok()
             .filter(|read| *read <= MAX_UNCOMPRESSED_BYTES)?;
         let rest = &mut plain.as_slice();
-        let revision = take_number(rest).filter(|revision| *revision < u64::MAX)?;
+        let last_revision = take_number(rest).filter(|revision| *revision < u64::MAX)?;
         let recent_write_ids = (0..take_number(rest)?).map(|_| take_number(rest)).collect::<Option<_>>()?;
         let mut values = BTreeMap::new();
         while !rest.is_empty() {
             let key = String::from_utf8(take_bytes(rest)?).ok()?;
             values.insert(key, ValueWithRevision { revision: take_number(rest)?, value: take_bytes(rest)? });
         }
-        Some(Self { revision, recent_write_ids, values })
+        Some(Self { last_revision, recent_write_ids, values })
     }
 
     fn encode_uncompressed(&self) -> Vec<u8> {
-        let head = [self.revision, self.recent_write_ids.len() as u64];
+        let head = [self.last_revision, self.recent_write_ids.len() as u64];
         let mut out: Vec<u8> =
             head.iter().chain(&self.recent_write_ids).flat_map(|number| number.to_le_bytes()).collect();
         for (key, ValueWithRevision { revision, value }) in &self.values {

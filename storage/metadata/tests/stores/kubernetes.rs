@@ -52,7 +52,8 @@ fn store_works_on_a_real_api_server() {
         "{clear}; {new_account}; cp /mnt/ca.crt .
          kubectl create role store --verb get,update --resource secrets --resource-name store"
     ));
-    let account = ServiceAccount { server: "10.96.0.1:443".into(), folder: folder.path().into() };
+    let account =
+        ServiceAccount { api_server_address: "10.96.0.1:443".into(), credentials_dir: folder.path().into() };
     let store = KubernetesStore::new(URL, &account).expect("a URL");
     assert!(matches!(store.check_writable(), Err(MetadataError::Denied(_))));
     shell("kubectl create rolebinding store --role store --serviceaccount default:store");
@@ -70,7 +71,7 @@ fn store_works_on_a_real_api_server() {
 
 /// An injected fault: the next write gets no response.
 struct LostResponse {
-    is_stored: bool,
+    is_write_applied: bool,
     /// A callback that runs before the client notices that the response is lost.
     before_timeout: Box<dyn FnOnce() + Send>,
 }
@@ -99,9 +100,9 @@ impl MockApiServer {
                 .and_then(|tls| {
                     tls.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key)
                 });
-        let server = listener.local_addr().expect("bound").to_string();
+        let api_server_address = listener.local_addr().expect("bound").to_string();
         let model = Arc::new(Self {
-            account: ServiceAccount { server, folder: folder.path().into() },
+            account: ServiceAccount { api_server_address, credentials_dir: folder.path().into() },
             token: Mutex::new("first"),
             secret: Mutex::new(json!({ "metadata": { "resourceVersion": "v" } })),
             next_lost_response: Mutex::default(),
@@ -137,7 +138,7 @@ impl MockApiServer {
         }
         let loss = self.next_lost_response.lock().take_if(|_| is_write);
         let status = match header("authorization: Bearer ") == Some(*self.token.lock()) {
-            true if is_write && loss.as_ref().is_none_or(|loss| loss.is_stored) => {
+            true if is_write && loss.as_ref().is_none_or(|loss| loss.is_write_applied) => {
                 self.update(serde_json::from_slice(&body)?)
             }
             true => 200,
@@ -177,7 +178,7 @@ fn store_works_on_the_mock_api_server() {
 
 #[test]
 fn write_with_a_lost_response_determines_its_outcome() {
-    let outcome = |is_stored, rival_writes| {
+    let outcome = |is_write_applied, rival_writes| {
         let (model, _folder) = MockApiServer::start();
         let rival = model.connect();
         let before_timeout = Box::new(move || {
@@ -186,7 +187,7 @@ fn write_with_a_lost_response_determines_its_outcome() {
                 rival.compare_and_set("a", revision, b"same").expect("set");
             }
         });
-        *model.next_lost_response.lock() = Some(LostResponse { is_stored, before_timeout });
+        *model.next_lost_response.lock() = Some(LostResponse { is_write_applied, before_timeout });
         model.connect().compare_and_set("a", None, b"same")
     };
     assert_eq!([outcome(true, 0), outcome(false, 0), outcome(true, 31)], [Ok(1), Ok(1), Ok(1)]);

@@ -13,7 +13,7 @@ use super::ring::WriteGroup;
 
 /// The size of a block's directory in on-disk formats 2 and 3. In those formats a block has one batch, preceded by four
 /// 8-byte values: the epoch and three LSNs.
-const OLD_DIRECTORY_BYTES: usize = 32;
+const LEGACY_DIRECTORY_BYTES: usize = 32;
 
 /// One batch of records within a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct BlockBatch {
     pub positions: LogPositions,
     /// The byte range of the records in the uncompressed payload. Empty if the batch only updates log positions such as
     /// the VDL.
-    pub records: Range<usize>,
+    pub record_range: Range<usize>,
 }
 
 /// Appends the directory of a log block that contains these batches.
@@ -56,7 +56,7 @@ pub(super) fn encode_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
 /// Returns the offset at which the records start in a payload.
 pub(super) fn records_offset(header: &BlockHeader, payload: &[u8]) -> usize {
     match header.holders.is_empty() {
-        true => OLD_DIRECTORY_BYTES,
+        true => LEGACY_DIRECTORY_BYTES,
         false => payload.first_chunk().map_or(0, |bytes| u16::from_le_bytes(*bytes).into()),
     }
 }
@@ -68,7 +68,7 @@ pub fn decode_batches(header: &BlockHeader, payload: &[u8]) -> Option<Vec<BlockB
     if header.holders.is_empty() {
         let positions = decode_positions([0, 8, 16, 24].map(|at| u64_at(directory, at)));
         let segments = [SegmentId::new(header.copy_layout); MAX_NODES];
-        return Some(vec![BlockBatch { segments, positions, records: at..payload.len() }]);
+        return Some(vec![BlockBatch { segments, positions, record_range: at..payload.len() }]);
     }
     let (mut rest, mut parts) = (directory.get(size_of::<u16>()..)?, Vec::new());
     while !rest.is_empty() {
@@ -80,7 +80,7 @@ pub fn decode_batches(header: &BlockHeader, payload: &[u8]) -> Option<Vec<BlockB
             segment ^= next()?;
             segments[slot] = SegmentId::new(segment);
         }
-        parts.push(BlockBatch { segments, positions, records: at..end });
+        parts.push(BlockBatch { segments, positions, record_range: at..end });
         at = end;
     }
     (at == payload.len()).then_some(parts)

@@ -75,7 +75,7 @@ pub struct BlockHeader {
     /// The uncompressed size of the records, or zero if the payload is not compressed. See the `compression` module.
     pub uncompressed_bytes: u32,
     /// For each node of the log, how many of its blocks in this chunk were already flushed when this block was created.
-    pub flushed_blocks: [u32; MAX_NODES],
+    pub flushed_block_counts: [u32; MAX_NODES],
 }
 
 /// The reason why bytes could not be decoded as a block. `scan` treats a corrupt block differently from a missing one.
@@ -130,7 +130,7 @@ impl BlockHeader {
         out[51] = self.holders.get();
         out[52..56].copy_from_slice(&self.payload_bytes.to_le_bytes());
         out[60..64].copy_from_slice(&self.uncompressed_bytes.to_le_bytes());
-        for (at, count) in self.flushed_blocks.iter().enumerate() {
+        for (at, count) in self.flushed_block_counts.iter().enumerate() {
             out[64 + 4 * at..68 + 4 * at].copy_from_slice(&count.to_le_bytes());
         }
     }
@@ -168,8 +168,8 @@ impl BlockHeader {
             return Err(BlockError::Damaged);
         }
         let kind = BlockKind::from_byte(bytes[50]).ok_or(BlockError::NotABlock)?;
-        let mut flushed_blocks = [0; MAX_NODES];
-        for (at, count) in flushed_blocks.iter_mut().enumerate() {
+        let mut flushed_block_counts = [0; MAX_NODES];
+        for (at, count) in flushed_block_counts.iter_mut().enumerate() {
             *count = u32_at(bytes, 64 + 4 * at);
         }
         let header = Self {
@@ -184,7 +184,7 @@ impl BlockHeader {
             payload_bytes,
             sequence: u32_at(bytes, 56),
             uncompressed_bytes: u32_at(bytes, 60),
-            flushed_blocks,
+            flushed_block_counts,
         };
         Ok((header, &bytes[HEADER_BYTES..end]))
     }

@@ -236,13 +236,13 @@ impl<S: Storage> Log<S> {
     }
 
     /// Returns the header values expected in the block that an index entry points to.
-    fn expected_block(&self, chunk: &Chunk, entry: &IndexEntry, slot: usize) -> ExpectedBlock {
+    fn expected_block(&self, chunk: &Chunk, entry: &IndexEntry, node_slot: usize) -> ExpectedBlock {
         ExpectedBlock {
             log_id: self.config.log_id,
             generation: chunk.generation,
-            offset: self.chunk_offset(chunk.file_number) + entry.block_offset(slot) as u64,
-            node: self.config.nodes[slot],
-            slot,
+            offset: self.chunk_offset(chunk.file_number) + entry.block_offset(node_slot) as u64,
+            node: self.config.nodes[node_slot],
+            node_slot,
             payload_bytes: entry.payload_bytes as usize,
             cipher: self.config.cipher,
         }
@@ -257,7 +257,7 @@ struct ExpectedBlock {
     generation: LogGeneration,
     offset: u64,
     node: NodeId,
-    slot: usize,
+    node_slot: usize,
     payload_bytes: usize,
     cipher: Option<Cipher>,
 }
@@ -271,7 +271,7 @@ impl ExpectedBlock {
         let is_it = header.log_id == self.log_id
             && header.generation == self.generation
             && header.offset == self.offset
-            && (header.node == self.node || header.holders.contains(self.slot))
+            && (header.node == self.node || header.holders.contains(self.node_slot))
             && payload.len() == self.payload_bytes;
         if !is_it {
             return Err(LogError::Corrupt);

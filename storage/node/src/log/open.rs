@@ -353,7 +353,7 @@ impl<S: Storage> Log<S> {
         if !first.header.holders.is_empty() {
             return (
                 first.header.holders,
-                if first.lacks_copies { 0 } else { first.header.first_copy_offset_and_stride().1 },
+                if first.has_damaged_copies { 0 } else { first.header.first_copy_offset_and_stride().1 },
             );
         }
         let mut copies = CopySet::default();

@@ -282,7 +282,7 @@ impl<S: Storage> Log<S> {
                 payload_bytes: block.payload_bytes as u32,
                 sequence: 0,
                 uncompressed_bytes: group.compressed.as_ref().map_or(0, |_| group.body.len() as u32),
-                flushed_blocks: cursor.flushed_blocks,
+                flushed_block_counts: cursor.flushed_blocks,
             };
             header.encode_common_fields(out);
             layout.put_payload(block, groups, &mut out[HEADER_BYTES..]);
@@ -443,7 +443,7 @@ impl<S: Storage> Log<S> {
             log_id: self.config.log_id,
             generation: chunk.generation,
             data_end: chunk.data_end.get() as u32,
-            index_offset: 0,
+            index_offset_bytes: 0,
             index_block_count: 0,
             summary_bytes: 0,
             blocks_per_node: chunk.blocks_per_node.get(),

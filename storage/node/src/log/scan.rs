@@ -45,7 +45,7 @@ pub struct ScannedBlock {
     /// Where the block begins in the scanned bytes.
     pub offset: usize,
     /// Whether some of the block's copies are torn or corrupt.
-    pub lacks_copies: bool,
+    pub has_damaged_copies: bool,
 }
 
 impl ScannedBlock {
@@ -86,7 +86,7 @@ pub fn scan(bytes: &[u8], identity: ChunkIdentity) -> ChunkScan {
             found.unreadable_ranges.push(found.end_offset..offset);
         }
         found.flushed_position = found.flushed_position.max(header.flushed_position);
-        for (most, count) in found.flushed_blocks.iter_mut().zip(header.flushed_blocks) {
+        for (most, count) in found.flushed_blocks.iter_mut().zip(header.flushed_block_counts) {
             *most = (*most).max(count);
         }
         let payload_at = offset + super::block::HEADER_BYTES;
@@ -94,7 +94,7 @@ pub fn scan(bytes: &[u8], identity: ChunkIdentity) -> ChunkScan {
             header,
             payload: payload_at..payload_at + payload_bytes,
             offset,
-            lacks_copies: false,
+            has_damaged_copies: false,
         });
         offset += block_bytes(payload_bytes);
         found.end_offset = offset;
@@ -132,14 +132,14 @@ impl ChunkScan {
         found.sort_by_key(|block| block.header.first_copy_offset_and_stride());
         for write in found.chunk_by(|a, b| a.header.flushed_position == b.header.flushed_position) {
             // If all copies of a block are lost, the write's last sequence number will be missing.
-            let mut sequences = write[0].header.flushed_blocks;
+            let mut sequences = write[0].header.flushed_block_counts;
             for copies in write.chunk_by(|a, b| a.header.copy_layout == b.header.copy_layout) {
                 let header = copies[0].header;
-                let lacks_copies = header.first_copy_offset_and_stride().0 >= from
+                let has_damaged_copies = header.first_copy_offset_and_stride().0 >= from
                     && copies.len() < copy_count(header.kind, header.holders, nodes.len());
                 for slot in header.holders.slots().filter(|slot| *slot < nodes.len()) {
                     let header = BlockHeader { node: nodes[slot], sequence: sequences[slot], ..header };
-                    self.blocks.push(ScannedBlock { header, lacks_copies, ..copies[0].clone() });
+                    self.blocks.push(ScannedBlock { header, has_damaged_copies, ..copies[0].clone() });
                     sequences[slot] = sequences[slot].saturating_add(1);
                 }
             }

@@ -17,7 +17,7 @@ use crate::time_slice::yield_if_due;
 /// The size of an index block, which is what one lookup reads.
 pub const INDEX_BLOCK_BYTES: usize = 4096;
 /// Entries in an index block, after its checksum, count and padding.
-const ENTRIES_PER_BLOCK: usize = (INDEX_BLOCK_BYTES - 32) / ENTRY_BYTES;
+const ENTRIES_PER_INDEX_BLOCK: usize = (INDEX_BLOCK_BYTES - 32) / ENTRY_BYTES;
 /// The number of Bloom filter bits per page, subject to `FILTER_MAX_BYTES`.
 const FILTER_BITS_PER_PAGE: usize = 10;
 const FILTER_MAX_BYTES: usize = 32 * 1024;
@@ -35,7 +35,7 @@ pub struct Footer {
     /// Where the last block ends, in bytes from the chunk's start.
     pub data_end: u32,
     /// Where the index begins, in bytes from the chunk's start.
-    pub index_offset: u32,
+    pub index_offset_bytes: u32,
     /// How many index blocks there are.
     pub index_block_count: u32,
     /// The size of the index summary, which follows the index blocks.
@@ -56,7 +56,7 @@ pub struct SealedIndex {
 
 /// Returns the maximum size of a chunk's index, including the footer, for this many entries and protection groups.
 pub fn max_index_bytes(entries: usize, groups: usize) -> usize {
-    let blocks = entries.div_ceil(ENTRIES_PER_BLOCK);
+    let blocks = entries.div_ceil(ENTRIES_PER_INDEX_BLOCK);
     let filter = filter_bytes(entries);
     let summary = (32 + blocks * 8 + filter + groups * 20).div_ceil(SECTOR_BYTES) * SECTOR_BYTES;
     blocks * INDEX_BLOCK_BYTES + summary + SECTOR_BYTES + INDEX_BLOCK_BYTES
@@ -98,7 +98,7 @@ pub async fn build(
     let (mut pages, mut hot_pages) = (0, Vec::new());
     for records in entries.chunk_by(|a, b| a.page == b.page) {
         pages += 1;
-        if pages % ENTRIES_PER_BLOCK == 0 {
+        if pages % ENTRIES_PER_INDEX_BLOCK == 0 {
             yield_if_due().await;
         }
         if records.len() >= HOT_PAGE_RECORDS as usize {
@@ -106,9 +106,9 @@ pub async fn build(
         }
     }
     let mut bloom_filter = vec![0_u64; filter_bytes(pages) / 8];
-    let mut fence_keys = Vec::with_capacity(entries.len().div_ceil(ENTRIES_PER_BLOCK));
+    let mut fence_keys = Vec::with_capacity(entries.len().div_ceil(ENTRIES_PER_INDEX_BLOCK));
     let mut bytes = Vec::with_capacity(max_index_bytes(entries.len(), lsn_ranges.len()));
-    for block in entries.chunks(ENTRIES_PER_BLOCK) {
+    for block in entries.chunks(ENTRIES_PER_INDEX_BLOCK) {
         yield_if_due().await;
         fence_keys.push(block[0].page);
         for records in block.chunk_by(|a, b| a.page == b.page) {
@@ -121,17 +121,21 @@ pub async fn build(
     let used = bytes.len() + summary.len() + SECTOR_BYTES;
     let index_at = chunk_bytes.checked_sub(used)?;
     let footer = Footer {
-        index_offset: u32::try_from(index_at).expect("a chunk is smaller than 4 GiB"),
+        index_offset_bytes: u32::try_from(index_at).expect("a chunk is smaller than 4 GiB"),
         index_block_count: sealed.fence_keys.len() as u32,
         summary_bytes: summary.len() as u32,
         ..*footer
     };
-    if footer.data_end > footer.index_offset {
+    if footer.data_end > footer.index_offset_bytes {
         return None;
     }
     bytes.extend_from_slice(&summary);
     bytes.extend_from_slice(&footer.encode());
-    Some(BuiltIndex { index: SealedIndex { index_offset: footer.index_offset, ..sealed }, bytes, hot_pages })
+    Some(BuiltIndex {
+        index: SealedIndex { index_offset: footer.index_offset_bytes, ..sealed },
+        bytes,
+        hot_pages,
+    })
 }
 
 fn push_index_block(bytes: &mut Vec<u8>, entries: &[IndexEntry], footer: &Footer) {
@@ -156,7 +160,7 @@ pub fn read_index_block(
     if block.len() != INDEX_BLOCK_BYTES || checksum(log_id, generation, &block[4..]) != u32_at(block, 0) {
         return None;
     }
-    let count = (u32_at(block, 4) as usize).min(ENTRIES_PER_BLOCK);
+    let count = (u32_at(block, 4) as usize).min(ENTRIES_PER_INDEX_BLOCK);
     let (entries, _) = block[32..32 + count * ENTRY_BYTES].as_chunks::<ENTRY_BYTES>();
     Some(entries.iter().map(IndexEntry::decode))
 }
@@ -236,7 +240,7 @@ impl SealedIndex {
         let filter_at = 32 + fences * 8;
         let ranges_at = filter_at + words * 8;
         Some(Self {
-            index_offset: footer.index_offset,
+            index_offset: footer.index_offset_bytes,
             fence_keys: (0..fences).map(|at| PageId::new(u64_at(bytes, 32 + at * 8))).collect(),
             bloom_filter: (0..words).map(|at| u64_at(bytes, filter_at + at * 8)).collect(),
             lsn_ranges: (0..groups)
@@ -256,7 +260,7 @@ impl Footer {
         out[4..8].copy_from_slice(&FOOTER_MAGIC.to_le_bytes());
         out[8..16].copy_from_slice(&self.log_id.get().to_le_bytes());
         out[16..24].copy_from_slice(&self.generation.get().to_le_bytes());
-        let numbers = [self.data_end, self.index_offset, self.index_block_count, self.summary_bytes];
+        let numbers = [self.data_end, self.index_offset_bytes, self.index_block_count, self.summary_bytes];
         for (at, number) in numbers.iter().chain(&self.blocks_per_node).enumerate() {
             out[24 + at * 4..28 + at * 4].copy_from_slice(&number.to_le_bytes());
         }
@@ -281,18 +285,18 @@ impl Footer {
             log_id: LogId::new(u64_at(bytes, 8)),
             generation: LogGeneration::new(u64_at(bytes, 16)),
             data_end: u32_at(bytes, 24),
-            index_offset: u32_at(bytes, 28),
+            index_offset_bytes: u32_at(bytes, 28),
             index_block_count: u32_at(bytes, 32),
             summary_bytes: u32_at(bytes, 36),
             blocks_per_node,
         };
         let index = u64::from(footer.index_block_count) * INDEX_BLOCK_BYTES as u64;
-        let end = u64::from(footer.index_offset) + index + u64::from(footer.summary_bytes);
+        let end = u64::from(footer.index_offset_bytes) + index + u64::from(footer.summary_bytes);
         (end <= (chunk_bytes - SECTOR_BYTES) as u64).then_some(footer)
     }
 
     /// Where the summary begins, in bytes from the chunk's start.
     pub fn summary_offset(&self) -> usize {
-        self.index_offset as usize + self.index_block_count as usize * INDEX_BLOCK_BYTES
+        self.index_offset_bytes as usize + self.index_block_count as usize * INDEX_BLOCK_BYTES
     }
 }

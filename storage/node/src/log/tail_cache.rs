@@ -43,11 +43,11 @@ pub(super) struct TailCache {
     buffer_bytes: usize,
     max_buffers: usize,
     /// The buffers, newest first.
-    buffers: VecDeque<Buffer>,
+    buffers: VecDeque<TailBuffer>,
 }
 
 #[derive(Default)]
-struct Buffer {
+struct TailBuffer {
     records: Vec<u8>,
     /// The cached batches, in ascending order. Each entry has the batch's location in the log (chunk generation, first
     /// sector of the block, offset in the payload), and then its offset in `records`.
@@ -56,7 +56,7 @@ struct Buffer {
     bulk_loaded_pages: Vec<BulkLoadedPage>,
 }
 
-impl Buffer {
+impl TailBuffer {
     /// Whether the buffer consists mostly of page-filling records. Occasional index page splits among ordinary changes
     /// do not count as a bulk load.
     fn is_bulk_load(&self) -> bool {
@@ -67,7 +67,7 @@ impl Buffer {
 impl TailCache {
     pub(super) fn new(max_bytes: usize) -> Self {
         let max_buffers = (max_bytes / MIN_BUFFER_BYTES).clamp(2, BUFFER_COUNT);
-        Self { buffer_bytes: max_bytes / max_buffers, max_buffers, buffers: [Buffer::default()].into() }
+        Self { buffer_bytes: max_bytes / max_buffers, max_buffers, buffers: [TailBuffer::default()].into() }
     }
 
     /// Caches the records of a durable batch.

@@ -9,7 +9,7 @@ use crate::log::bytes::{u32_at, u64_at};
 use crate::log::compression::ZSTD_LEVEL;
 
 /// The size of a blob reference in a superblock.
-pub(super) const REF_BYTES: usize = 16;
+pub(super) const BLOB_REF_BYTES: usize = 16;
 /// Blobs smaller than this are not compressed.
 const MIN_BYTES_TO_COMPRESS: usize = 256;
 
@@ -55,8 +55,8 @@ impl BlobRef {
         self.offset.saturating_add(self.len.into())
     }
 
-    pub(super) fn encode(self) -> [u8; REF_BYTES] {
-        let mut out = [0; REF_BYTES];
+    pub(super) fn encode(self) -> [u8; BLOB_REF_BYTES] {
+        let mut out = [0; BLOB_REF_BYTES];
         out[..8].copy_from_slice(&self.offset.to_le_bytes());
         out[8..12].copy_from_slice(&self.checksum.to_le_bytes());
         out[12..14].copy_from_slice(&self.len.to_le_bytes());

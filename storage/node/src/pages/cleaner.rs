@@ -19,7 +19,7 @@ use super::store::{MAX_CONCURRENT_READS, PageStore};
 use crate::signal::yield_now;
 
 /// The maximum number of index scans, of `ENTRIES_PER_SCAN` entries each, in one step of garbage collection.
-const SCANS_PER_STEP: usize = 256;
+const INDEX_SCANS_PER_STEP: usize = 256;
 const ENTRIES_PER_SCAN: usize = 256;
 /// One step of garbage collection ends once it has found enough live data to copy to fill this many extents.
 const EXTENTS_PER_STEP: u64 = 16;
@@ -158,7 +158,7 @@ impl<D: PageDevice> PageStore<D> {
             match copy {
                 Ok(update) => {
                     bytes += update.stored_bytes() as u64;
-                    if update.action == UpdateAction::Replace
+                    if update.action == UpdateAction::ReplaceEntry
                         || updates.len().is_multiple_of(MAX_CONCURRENT_READS)
                     {
                         yield_now().await;
@@ -188,7 +188,7 @@ impl<D: PageDevice> PageStore<D> {
         staged: &mut StagedUpdates,
     ) -> Result<Vec<(PageId, PageEntry)>, StoreError> {
         let (mut moving, mut bytes) = (Vec::new(), 0);
-        for _ in 0..SCANS_PER_STEP {
+        for _ in 0..INDEX_SCANS_PER_STEP {
             let Some(first) = sweep.next_page.filter(|_| bytes < EXTENTS_PER_STEP * self.extent_bytes())
             else {
                 break;

@@ -25,7 +25,7 @@ const MAX_JOURNAL_BLOB_ENTRIES: usize = 512;
 /// bounds the store's memory use, and how much is read when the store is opened.
 const MAX_JOURNAL_BLOBS: usize = 256;
 /// The maximum number of segments in one blob of the table that stores each segment's applied LSN.
-const TABLE_BLOB_ENTRIES: usize = 2048;
+const APPLIED_LSNS_PER_BLOB: usize = 2048;
 /// The number of index entries copied before yielding to the shard's other work.
 const ENTRIES_PER_YIELD: usize = 4096;
 
@@ -129,7 +129,7 @@ impl<D: PageDevice> PageStore<D> {
                 rest.clone().take(MAX_CONCURRENT_READS).map(|(page, _)| self.entry(PageId::new(*page)));
             for (old, (page, (action, own))) in try_join_all(entries).await?.into_iter().zip(&mut rest) {
                 let new = match action {
-                    UpdateAction::Replace => Some(*own),
+                    UpdateAction::ReplaceEntry => Some(*own),
                     UpdateAction::Remove => None,
                     UpdateAction::Amend(lsn) => {
                         let old =
@@ -166,7 +166,7 @@ impl<D: PageDevice> PageStore<D> {
             all.into_iter().map(|(segment, lsn)| (segment.get(), PageEntry::from_lsn(lsn))).collect();
         change.obsolete.append(&mut next.applied_lsn_table);
         next.applied_lsn_table = self
-            .append_entry_lists(rows.chunks(TABLE_BLOB_ENTRIES).map(encode_list).collect(), change)
+            .append_entry_lists(rows.chunks(APPLIED_LSNS_PER_BLOB).map(encode_list).collect(), change)
             .await?;
         Ok(())
     }

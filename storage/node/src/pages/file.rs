@@ -121,7 +121,7 @@ impl<D: PageDevice> BlobFile<D> {
 
     async fn allocate_extents_up_to(&self, limit: usize) -> Result<(), StoreError> {
         let run = self.extents.borrow().next_extents_to_allocate(limit);
-        self.allocate_run(run.clone()).await?;
+        self.allocate_extent_run(run.clone()).await?;
         self.extents.borrow_mut().mark_allocated(run);
         Ok(())
     }
@@ -133,7 +133,7 @@ impl<D: PageDevice> BlobFile<D> {
             let doubtful = self.extents.borrow().next_possible_hole();
             let is_short = self.extents.borrow().free_count() < SPARE_EXTENTS;
             let allocated = match doubtful {
-                Some(extent) => self.allocate_run(extent..extent + 1).await.map(|()| {
+                Some(extent) => self.allocate_extent_run(extent..extent + 1).await.map(|()| {
                     self.extents.borrow_mut().possible_holes.remove(&extent);
                 }),
                 None if is_short => self.allocate_extents().await,
@@ -146,7 +146,7 @@ impl<D: PageDevice> BlobFile<D> {
         }
     }
 
-    async fn allocate_run(&self, run: Range<usize>) -> Result<(), StoreError> {
+    async fn allocate_extent_run(&self, run: Range<usize>) -> Result<(), StoreError> {
         let [start, end] = [run.start, run.end].map(|at| at as u64 * self.extents.borrow().extent_bytes);
         let len_bytes = self.device.len_bytes();
         if start < len_bytes {

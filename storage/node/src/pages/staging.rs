@@ -20,7 +20,7 @@ const IMAGES_PER_YIELD: usize = 4;
 /// How an update changes a page's index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpdateAction {
-    Replace,
+    ReplaceEntry,
     /// Update the page's existing index entry, keeping the blobs that the update does not replace. The value is the
     /// existing entry's LSN.
     Amend(Lsn),
@@ -47,7 +47,7 @@ impl PageUpdate {
 
     /// Creates an update that replaces a page with a blank one, which takes no space except its entry.
     pub fn discard(page: PageId, lsn: Lsn) -> Self {
-        Self { page, action: UpdateAction::Replace, lsn, image: None, delta: None }
+        Self { page, action: UpdateAction::ReplaceEntry, lsn, image: None, delta: None }
     }
 
     /// Creates an update that removes a page from the store.

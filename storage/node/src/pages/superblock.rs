@@ -6,7 +6,7 @@
 use redoubt_io::PageDevice;
 use redoubt_page::PAGE_BYTES;
 
-use super::blob::{BlobRef, REF_BYTES};
+use super::blob::{BLOB_REF_BYTES, BlobRef};
 use super::file::BlobFile;
 use super::index::{MAX_HEIGHT, Tree};
 use crate::log::bytes::{u32_at, u64_at};
@@ -15,7 +15,7 @@ const MAGIC: &[u8; 4] = b"RdSb";
 const VERSION: u32 = 2;
 const REFS_OFFSET: usize = 64;
 /// The maximum number of table and journal blobs that a superblock can refer to.
-pub(super) const MAX_BLOB_REFS: usize = (PAGE_BYTES - REFS_OFFSET) / REF_BYTES;
+pub(super) const MAX_BLOB_REFS: usize = (PAGE_BYTES - REFS_OFFSET) / BLOB_REF_BYTES;
 
 /// The root of a page store's state as of one commit.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +44,7 @@ impl Superblock {
         out.extend(MAGIC);
         out.extend([VERSION, self.tree.height].map(u32::to_le_bytes).as_flattened());
         out.extend([store_id, self.sequence].map(u64::to_le_bytes).as_flattened());
-        out.extend(self.tree.root.map_or([0; REF_BYTES], BlobRef::encode));
+        out.extend(self.tree.root.map_or([0; BLOB_REF_BYTES], BlobRef::encode));
         out.extend(
             [&self.applied_lsn_table, &self.journal]
                 .map(|refs| (refs.len() as u32).to_le_bytes())
@@ -70,7 +70,7 @@ impl Superblock {
                 (file.decode_slot_ref(&bytes[32..]), refs.take(count(44)).collect::<Option<_>>()?, Vec::new())
             }
             VERSION => {
-                let mut refs = bytes[REFS_OFFSET..].chunks(REF_BYTES).map(BlobRef::decode);
+                let mut refs = bytes[REFS_OFFSET..].chunks(BLOB_REF_BYTES).map(BlobRef::decode);
                 let table = refs.by_ref().take(count(48)).collect::<Option<_>>()?;
                 (BlobRef::decode(&bytes[32..]), table, refs.take(count(52)).collect::<Option<_>>()?)
             }

@@ -21,7 +21,7 @@ impl<S: Storage> Shard<S> {
         let is_ready = self.current_image_limit(last.pg).is_none_or(|limit| last.lsn <= limit);
         // Request a position update, because a protection group that the load has moved past gets no further batch that
         // would carry one.
-        if !is_ready && self.coalescing.bulk_load_requested_lsn.replace(last.lsn) != last.lsn {
+        if !is_ready && self.coalescing.positions_requested_at_lsn.replace(last.lsn) != last.lsn {
             self.handle.request_positions(last.lsn);
         }
         is_ready

@@ -20,7 +20,7 @@ use super::{LOCAL_PEERS_ADDRESS, Shard};
 
 /// Segment statuses are published less often on a large shard: the interval grows by one gossip round per this many
 /// protection groups.
-const GROUPS_PER_PUBLISH_ROUND: u64 = 512;
+const GROUPS_PER_STATUS_DELAY_ROUND: u64 = 512;
 
 /// Buffers for records and pages in transit between the disk and a peer. No protocol decision depends on them.
 #[derive(Default)]
@@ -83,7 +83,7 @@ impl<S: Storage> Shard<S> {
             CatchUpAction::RequestFromLocalPeer(ask) => {
                 self.handle_message(LOCAL_PEERS_ADDRESS, Message::GapRequest(ask))
             }
-            CatchUpAction::ServePages { to, request } => self.queue_read(ReadJob::Images { to, request }),
+            CatchUpAction::ServePages { to, response } => self.queue_read(ReadJob::Images { to, response }),
             CatchUpAction::DropReadAhead(id) => {
                 self.transfers.read_ahead.borrow_mut().remove(&id);
             }
@@ -97,12 +97,12 @@ impl<S: Storage> Shard<S> {
             }
             CatchUpAction::GossipRound(round) => {
                 if round.is_multiple_of(
-                    1 + self.nodes[0].segment_by_group.borrow().len() as u64 / GROUPS_PER_PUBLISH_ROUND,
+                    1 + self.nodes[0].segment_by_group.borrow().len() as u64 / GROUPS_PER_STATUS_DELAY_ROUND,
                 ) {
                     self.publish_statuses();
                 }
                 self.request_repair_pages(round);
-                self.reset_if_safe();
+                self.signal_reset_if_safe();
             }
             CatchUpAction::WakeBackgroundWorker => self.background_signal.set(),
         }

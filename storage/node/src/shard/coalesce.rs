@@ -13,7 +13,7 @@ use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{CatchUpEvent, RequestId, SegmentCore};
 
 use super::hot_pages::HotPages;
-use super::pacing::{Pacing, Priority};
+use super::pacing::{CoalescePacing, Priority};
 use super::page_updates::{ImageTarget, UpdateOutcome};
 use super::prefetch::PrefetchedRecords;
 use super::{Node, RESERVED_CHUNKS, Shard};
@@ -73,10 +73,10 @@ pub(super) struct CoalesceState {
     pub(super) hot_pages: RefCell<HotPages>,
     /// Prefetched records of the pages that are being coalesced.
     pub(super) prefetched_records: RefCell<PrefetchedRecords>,
-    pub(super) pacing: RefCell<Pacing>,
+    pub(super) pacing: RefCell<CoalescePacing>,
     /// The LSN in the last request made for a bulk load's pages. Such a request asks the writer to send its VDL and
     /// read floor once they reach that LSN.
-    pub(super) bulk_load_requested_lsn: Cell<Lsn>,
+    pub(super) positions_requested_at_lsn: Cell<Lsn>,
     is_active: Cell<bool>,
     /// Whether coalescing is waiting for a newer VDL or read floor to be persisted, for a segment to receive missing
     /// records, or for a read to release the log chunk that is to be coalesced.
@@ -397,7 +397,7 @@ impl<S: Storage> Shard<S> {
             // Records above this were truncated by a recovery, or were never acknowledged by any node.
             let needed = high.min(best);
             for node in &self.nodes {
-                let Some(known) = self.stable_lsn(node, pg) else { continue };
+                let Some(known) = self.safe_image_lsn(node, pg) else { continue };
                 if known < needed {
                     return Err(CoalesceBlocker::AwaitingPositions(needed));
                 }
@@ -445,7 +445,7 @@ impl<S: Storage> Shard<S> {
     /// Returns the highest LSN that a protection group's page images may contain, according to this node. No recovery
     /// can truncate records up to that LSN, and no reader needs an older page version. Returns `None` if the node has
     /// no segment of the group, or the segment has left the group or is behind the existing images.
-    pub(super) fn stable_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
+    pub(super) fn safe_image_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.segment_by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
         if core.is_retired() || core.scl() < self.max_applied_lsn(pg) {

@@ -76,7 +76,7 @@ impl<S: Storage> Shard<S> {
         let attempt = async || {
             let image = self.stored_image(PageJobPool::INLINE, slot, page).await?;
             if image.lsn() > upto {
-                return Err(MaterialiseError::NewerImage(image.lsn()));
+                return Err(MaterialiseError::ImageTooNew(image.lsn()));
             }
             let found = self.find_records(pg, page, image.lsn(), upto).await?;
             Ok(self.replay_records_at(PageJobPool::INLINE, slot, pg, image, &found).await?.0)

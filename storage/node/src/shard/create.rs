@@ -181,7 +181,7 @@ impl<S: Storage> Shard<S> {
             repairs: Default::default(),
             background_signal: Default::default(),
             checkpoint: Default::default(),
-            slot_hints: std::array::from_fn(|_| Default::default()),
+            segment_slot_hints: std::array::from_fn(|_| Default::default()),
             is_running: Default::default(),
             is_closed: Default::default(),
             #[cfg(feature = "injected-bugs")]

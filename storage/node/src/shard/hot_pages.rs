@@ -169,7 +169,7 @@ impl<S: Storage> Shard<S> {
             .highest_scl(pg, Lsn::ZERO, OutOfOrderRecords::Retained)
             .ok()?
             .filter(|_| !self.is_log_only(pg))?;
-        let known = self.nodes.iter().filter_map(|node| self.stable_lsn(node, pg)).min()?;
+        let known = self.nodes.iter().filter_map(|node| self.safe_image_lsn(node, pg)).min()?;
         Some(held.min(known).min(self.pinned_lsn(pg).unwrap_or(Lsn::MAX)))
     }
 }

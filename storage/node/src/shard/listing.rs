@@ -25,7 +25,7 @@ const MIN_RECORD_BYTES: usize = 16;
 /// cached regardless of its length.
 const MAX_CACHED_ENTRIES: usize = 1 << 21;
 /// A cached list of record locations is dropped if it has not been used for this long.
-const CACHE_TTL_MS: u64 = 6_000;
+const LISTING_CACHE_TTL_MS: u64 = 6_000;
 
 /// The locations of consecutive records. Their chunks are not recycled while this exists.
 pub(super) struct RecordListing {
@@ -98,7 +98,7 @@ impl ListingCache {
     }
 
     pub(super) fn expire(&mut self, now_ms: u64) {
-        self.0.retain(|kept| now_ms <= kept.cached_at_ms + CACHE_TTL_MS);
+        self.0.retain(|kept| now_ms <= kept.cached_at_ms + LISTING_CACHE_TTL_MS);
     }
 }
 

@@ -24,7 +24,7 @@ use crate::signal::yield_now;
 /// How many bytes of log blocks are read ahead at a time.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 /// If at most this many blocks of a log chunk are needed, they are read one by one rather than with a bulk read.
-const MAX_INDIVIDUAL_READS: usize = 8;
+const MAX_INDIVIDUAL_BLOCK_READS: usize = 8;
 /// The number of records applied before yielding to the shard's other work.
 const RECORDS_PER_YIELD: usize = 256;
 /// Fewer records than this are faster to apply inline than to hand to another thread.
@@ -37,7 +37,7 @@ pub(super) enum MaterialiseError {
     DamagedImage,
     /// The stored image has this LSN, which is above the read point. Either the read arrived after the read floor had
     /// passed its read point, or the node has lost its read floor.
-    NewerImage(Lsn),
+    ImageTooNew(Lsn),
     /// The node's copy of a block is damaged.
     DamagedBlock(Box<RecordLocation>),
     /// A record is missing, or cannot be applied.
@@ -125,7 +125,7 @@ impl<S: Storage> Shard<S> {
         let image = self.stored_image(work, slot, page).await?;
         let above = image.lsn();
         if above > upto {
-            return Err(MaterialiseError::NewerImage(above));
+            return Err(MaterialiseError::ImageTooNew(above));
         }
         self.apply_records(work, slot, pg, image, above, upto).await
     }
@@ -324,7 +324,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(), LogError> {
         let window = ahead.blocks_to_read(location, slot);
         let read = async |places: &[RecordLocation]| {
-            if places.len() <= MAX_INDIVIDUAL_READS {
+            if places.len() <= MAX_INDIVIDUAL_BLOCK_READS {
                 // Read these through the block cache, because neighbouring pages will need them too.
                 let copies = places.iter().map(|place| self.log.read_copy(&place.chunk, &place.entry, slot));
                 return Ok(join_all(copies).await);

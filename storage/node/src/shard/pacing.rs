@@ -44,7 +44,7 @@ pub(super) enum Priority {
 }
 
 #[derive(Default)]
-pub(super) struct Pacing {
+pub(super) struct CoalescePacing {
     /// When coalescing may pause next.
     next_pause_at: Duration,
     /// The start of the current period over which CPU contention is measured.
@@ -55,7 +55,7 @@ pub(super) struct Pacing {
     is_contended: bool,
 }
 
-impl Pacing {
+impl CoalescePacing {
     fn is_pause_due(&mut self, scheduler: &dyn Scheduler, appended_bytes: u64) -> bool {
         let now = scheduler.now();
         if now >= self.period_start + MEASUREMENT_PERIOD {
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn coalescing_pauses_only_while_records_arrive_and_processors_are_contended() {
-        let mut pacing = Pacing::default();
+        let mut pacing = CoalescePacing::default();
         for (case, at, appended_bytes, is_due) in [
             ("idle processors", MockScheduler(100, 2), 10, false),
             ("contention", MockScheduler(200, 30), 20, true),

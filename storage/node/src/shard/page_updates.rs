@@ -427,7 +427,7 @@ impl<S: Storage> Shard<S> {
             .iter()
             .filter(|node| node.needs_rebuild.get())
             .count() as u64;
-        self.update_counters(|counters| counters.stores_lost = lost);
+        self.update_counters(|counters| counters.unreadable_stores = lost);
     }
 }
 

@@ -79,10 +79,16 @@ impl<S: Storage> Shard<S> {
 
     /// Sends a page to a peer that is repairing its own copy. The page is read as of the highest LSN that can no longer
     /// be truncated. If the request cannot be served, the peer tries another node.
-    pub(super) fn serve_repair_page(&self, slot: usize, to: SenderId, core: &SegmentCore, read: ReadPage) {
+    pub(super) fn serve_repair_page(
+        &self,
+        node_slot: usize,
+        to: SenderId,
+        core: &SegmentCore,
+        read: ReadPage,
+    ) {
         let read_point = core.coalesce_limit();
         if read_point >= read.pg_tail && core.check_page_read(&read).is_ok() {
-            self.queue_read(ReadJob::Page { slot, to, read: ReadPage { read_point, ..read } });
+            self.queue_read(ReadJob::Page { node_slot, to, read: ReadPage { read_point, ..read } });
         }
     }
 

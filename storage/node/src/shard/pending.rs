@@ -42,7 +42,7 @@ pub enum WriteContent {
     /// Node state: a segment's control state, possibly with its truncation history, or the state of the page store.
     StateItems {
         /// The encoded node state items.
-        items: Vec<u8>,
+        state_items: Vec<u8>,
         /// The reason for writing the items.
         reason: StateWriteReason,
     },
@@ -177,20 +177,26 @@ impl PendingWrites {
     }
 
     /// Queues a write of a segment's control state.
-    pub fn push_control(&mut self, slot: usize, segment: SegmentId, token: ControlToken, items: Vec<u8>) {
-        let content = WriteContent::StateItems { items, reason: StateWriteReason::ControlState };
+    pub fn push_control(
+        &mut self,
+        slot: usize,
+        segment: SegmentId,
+        token: ControlToken,
+        state_items: Vec<u8>,
+    ) {
+        let content = WriteContent::StateItems { state_items, reason: StateWriteReason::ControlState };
         self.urgent_writes.push_back(PendingWrite::new(slot, segment, token.get(), content));
     }
 
     /// Queues a write that records a commit of a node's page store.
-    pub fn push_store_commit(&mut self, slot: usize, items: Vec<u8>) {
-        let content = WriteContent::StateItems { items, reason: StateWriteReason::StoreCommit };
+    pub fn push_store_commit(&mut self, slot: usize, state_items: Vec<u8>) {
+        let content = WriteContent::StateItems { state_items, reason: StateWriteReason::StoreCommit };
         self.urgent_writes.push_back(PendingWrite::new(slot, SegmentId::new(0), 0, content));
     }
 
     /// Queues a write of a new segment's initial state.
-    pub fn push_new_segment(&mut self, slot: usize, segment: SegmentId, items: Vec<u8>) {
-        let content = WriteContent::StateItems { items, reason: StateWriteReason::NewSegment };
+    pub fn push_new_segment(&mut self, slot: usize, segment: SegmentId, state_items: Vec<u8>) {
+        let content = WriteContent::StateItems { state_items, reason: StateWriteReason::NewSegment };
         self.urgent_writes.push_back(PendingWrite::new(slot, segment, 0, content));
     }
 
@@ -292,8 +298,8 @@ impl WriteBatch {
 
     fn add(&mut self, intent: PendingWrite, packer: &mut BlockCompressor) {
         match &intent.content {
-            WriteContent::StateItems { items, .. } => {
-                let body = SharedBytes::from(items.clone());
+            WriteContent::StateItems { state_items, .. } => {
+                let body = SharedBytes::from(state_items.clone());
                 self.groups.push(intent.to_write_group(BlockKind::StateChanges, PgId::new(0), None, body));
             }
             WriteContent::Records { pg, batch: None, positions } => {
@@ -368,7 +374,7 @@ mod tests {
             0,
             segment,
             1,
-            WriteContent::StateItems { items: Vec::new(), reason: StateWriteReason::ControlState },
+            WriteContent::StateItems { state_items: Vec::new(), reason: StateWriteReason::ControlState },
         );
         let group = || intent.to_write_group(BlockKind::Records, pg, None, SharedBytes::from(Vec::new()));
         let groups = vec![group(), group()];

@@ -27,7 +27,7 @@ const MIN_SCATTERED_BLOCKS: usize = 8;
 /// index lookup. Pages are skipped only while few lookups find records worth prefetching.
 const PAGES_SKIPPED_PER_MISS: usize = 7;
 /// The estimated memory use of one record and its location.
-const BYTES_PER_RECORD: usize = 128;
+const MEMORY_BYTES_PER_RECORD: usize = 128;
 /// The number of record locations processed between two checks of whether the task's time slice is used up.
 const LOCATIONS_PER_STEP: usize = 4096;
 /// The number of blocks read at a time: at most a megabyte, unless single records are longer than a block.
@@ -36,7 +36,7 @@ const BLOCKS_PER_READ: usize = 32;
 /// Records that were read from one node's undamaged copies.
 #[derive(Default)]
 pub(super) struct PrefetchedRecords {
-    slot: usize,
+    node_slot: usize,
     /// Where each record begins in `bytes`, by LSN.
     offset_by_lsn: HashMap<Lsn, usize, PageHash>,
     bytes: Vec<u8>,
@@ -46,7 +46,7 @@ impl PrefetchedRecords {
     /// Returns a slice that starts with the record at `lsn`, if the record was prefetched from this node's copy of the
     /// log.
     pub(super) fn record(&self, lsn: Lsn, slot: usize) -> Option<&[u8]> {
-        let start = self.offset_by_lsn.get(&lsn).filter(|_| slot == self.slot)?;
+        let start = self.offset_by_lsn.get(&lsn).filter(|_| slot == self.node_slot)?;
         Some(&self.bytes[*start..])
     }
 
@@ -91,7 +91,7 @@ impl<S: Storage> Shard<S> {
             self.pause_if_contended(priority).await?;
             batch.pages.push((page, wanted));
             let Some(stored) = self.stored_lsn_if_outdated(slot, page, wanted).await else { continue };
-            if let Some(found) = self.scattered_records(slot, page, stored, wanted).await {
+            if let Some(found) = self.find_scattered_records(slot, page, stored, wanted).await {
                 batch.locations.extend(found);
                 max_pages -= 1;
             } else {
@@ -108,11 +108,11 @@ impl<S: Storage> Shard<S> {
     }
 
     fn prefetch_bytes(&self) -> usize {
-        self.options.tail_cache_bytes.max(self.options.prefetch_bytes).max(BYTES_PER_RECORD)
+        self.options.tail_cache_bytes.max(self.options.prefetch_bytes).max(MEMORY_BYTES_PER_RECORD)
     }
 
     fn has_prefetch_capacity(&self, batch: &PrefetchBatch) -> bool {
-        batch.locations.len() < self.prefetch_bytes() / BYTES_PER_RECORD
+        batch.locations.len() < self.prefetch_bytes() / MEMORY_BYTES_PER_RECORD
     }
 
     /// Adds to a coalescing batch the pages of later chunks whose records are scattered over many blocks. This is done
@@ -161,7 +161,7 @@ impl<S: Storage> Shard<S> {
                 let wanted = ImageTarget { pg, min_lsn: entry.lsn, max_lsn };
                 if entry.lsn <= max_lsn
                     && let Some(stored) = self.stored_lsn_if_outdated(slot, entry.page, wanted).await
-                    && let Some(found) = self.scattered_records(slot, entry.page, stored, wanted).await
+                    && let Some(found) = self.find_scattered_records(slot, entry.page, stored, wanted).await
                 {
                     batch.pages.push((entry.page, wanted));
                     batch.locations.extend(found);
@@ -181,7 +181,7 @@ impl<S: Storage> Shard<S> {
     /// Returns the locations of the log records that a page needs on this node. Returns `None` if the records are in
     /// few blocks, or are all cached. If only some are cached, those are returned too, because a bulk job evicts them
     /// before the page is materialised.
-    async fn scattered_records(
+    async fn find_scattered_records(
         &self,
         slot: usize,
         page: PageId,
@@ -203,17 +203,17 @@ impl<S: Storage> Shard<S> {
     /// Collects the records at these locations, up to about `max_bytes`, reading each log block only once.
     async fn read_in_log_order(
         &self,
-        slot: usize,
+        node_slot: usize,
         mut locations: Vec<RecordLocation>,
         max_bytes: usize,
         priority: Priority,
     ) -> Result<PrefetchedRecords, ShardError> {
         let offset_by_lsn = HashMap::with_capacity_and_hasher(locations.len(), PageHash::default());
-        let mut prefetched = PrefetchedRecords { slot, offset_by_lsn, bytes: Vec::new() };
+        let mut prefetched = PrefetchedRecords { node_slot, offset_by_lsn, bytes: Vec::new() };
         let mut order = Vec::with_capacity(locations.len());
         for some in locations.chunks(LOCATIONS_PER_STEP) {
             yield_if_due().await;
-            order.extend(some.iter().map(|place| (block_sort_key(place, slot), place)));
+            order.extend(some.iter().map(|place| (block_sort_key(place, node_slot), place)));
         }
         radix_sort(&mut order).await;
         let mut blocks = Vec::new();
@@ -229,7 +229,7 @@ impl<S: Storage> Shard<S> {
                 yield_if_due().await;
                 let keep_fresh = |(_, place): &(u64, &RecordLocation)| {
                     self.log
-                        .cached_record(place, slot)
+                        .cached_record(place, node_slot)
                         .map(|bytes| prefetched.insert(place.entry.lsn, &bytes))
                 };
                 if block.iter().try_for_each(keep_fresh).is_none() {
@@ -239,7 +239,9 @@ impl<S: Storage> Shard<S> {
             let entries: Vec<IndexEntry> = unread.iter().map(|(entry, _)| *entry).collect();
             let copies = match entries.is_empty() {
                 true => Vec::new(),
-                false => self.log.read_copies(&some[0].0.chunk, &entries, slot).await.unwrap_or_default(),
+                false => {
+                    self.log.read_copies(&some[0].0.chunk, &entries, node_slot).await.unwrap_or_default()
+                }
             };
             for ((_, block), copy) in unread.into_iter().zip(copies) {
                 yield_if_due().await;

@@ -21,7 +21,7 @@ const PAUSE_START_PERMILLE: u16 = 500;
 const FULL_PERMILLE: u16 = 1000;
 /// If the log's fill level changes by this many thousandths, the new level is reported to writers immediately. A
 /// smaller change waits for the next periodic tick.
-const REPORTED_CHANGE_PERMILLE: u16 = 20;
+const IMMEDIATE_REPORT_CHANGE_PERMILLE: u16 = 20;
 
 /// The log's fill level as last reported to writers, and the periodic tick at which it was reported.
 #[derive(Clone, Copy, Default)]
@@ -37,7 +37,8 @@ impl FillReport {
         match self.fill_permille {
             0 => last.fill_permille > 0,
             permille => {
-                permille.abs_diff(last.fill_permille) >= REPORTED_CHANGE_PERMILLE || self.tick != last.tick
+                permille.abs_diff(last.fill_permille) >= IMMEDIATE_REPORT_CHANGE_PERMILLE
+                    || self.tick != last.tick
             }
         }
     }
@@ -83,7 +84,7 @@ impl<S: Storage> Shard<S> {
     /// Pauses the write loop after a write, so that coalescing can use the thread for as long as coalescing has CPU
     /// work. Reads and the network keep running.
     pub(super) async fn pause_for_coalescing(&self, written_bytes: usize) {
-        if !self.is_coalescing_runnable() || self.handle.slicing != SliceMeasure::Time {
+        if !self.is_coalescing_runnable() || self.handle.slice_measure != SliceMeasure::Time {
             return;
         }
         let end = Instant::now() + pause_duration(self.log_fill_permille(), written_bytes);

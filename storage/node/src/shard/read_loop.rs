@@ -32,7 +32,7 @@ pub(super) enum ReadJob {
     /// A read of one page as of a read point.
     Page {
         /// The slot (index in the shard) of the node that serves the read.
-        slot: usize,
+        node_slot: usize,
         /// The connection to which the response is sent.
         to: SenderId,
         /// The page read request.
@@ -47,7 +47,7 @@ pub(super) enum ReadJob {
         /// The segment to read from.
         address: Address,
         /// The connection to which the response is sent.
-        to: SenderId,
+        reply_to: SenderId,
         /// Who the records are for, which determines the type of the response.
         requester_kind: RecordRequester,
         /// The epochs to include in the response.
@@ -64,7 +64,7 @@ pub(super) enum ReadJob {
         /// The connection to which the images are sent.
         to: SenderId,
         /// The response message to send, with its pages still to be filled in.
-        request: Images,
+        response: Images,
     },
 }
 
@@ -190,14 +190,14 @@ impl<S: Storage> Shard<S> {
 
     async fn serve(&self, job: ReadJob) -> Result<(), ShardError> {
         match job {
-            ReadJob::Page { slot, to, read } => self.serve_page(slot, to, read).await?,
-            ReadJob::Records { slot, address, to, requester_kind, epochs, after, upto, max_bytes } => {
+            ReadJob::Page { node_slot, to, read } => self.serve_page(node_slot, to, read).await?,
+            ReadJob::Records { slot, address, reply_to, requester_kind, epochs, after, upto, max_bytes } => {
                 let batch =
                     self.collect_records(slot, address, requester_kind, (after, upto), max_bytes).await?;
-                self.send_records(slot, address, to, requester_kind, epochs, (after, batch));
+                self.send_records(slot, address, reply_to, requester_kind, epochs, (after, batch));
             }
             ReadJob::Range { slot, to, range } => self.serve_range(slot, to, range).await?,
-            ReadJob::Images { to, request } => self.serve_images(to, request).await?,
+            ReadJob::Images { to, response } => self.serve_images(to, response).await?,
         }
         self.deliver_outgoing();
         Ok(())
@@ -225,7 +225,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<(), ShardError> {
         let reason = match error {
             MaterialiseError::RecordsTrimmed => RejectReason::NoPages,
-            MaterialiseError::NewerImage(read_floor) => RejectReason::BelowReadFloor { read_floor },
+            MaterialiseError::ImageTooNew(read_floor) => RejectReason::BelowReadFloor { read_floor },
             _ => RejectReason::Damaged,
         };
         match error {
@@ -308,7 +308,7 @@ impl<S: Storage> Shard<S> {
         Ok(match batch {
             Ok(batch) if batch.summary().prev_pg_lsn() <= after => {
                 if is_for_peer {
-                    let (last, now_ms) = (batch.summary().last(), self.handle.now_ms());
+                    let (last, now_ms) = (batch.summary().last_lsn(), self.handle.now_ms());
                     self.transfers.listings.borrow_mut().insert(address.segment, last, listing, now_ms);
                 }
                 Ok(Some(batch))

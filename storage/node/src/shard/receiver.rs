@@ -29,22 +29,22 @@ pub(super) enum StagingJob {
         /// The receiving segment.
         segment: SegmentId,
         /// Whether this starts a new transfer, so that previously staged pages are dropped.
-        is_first: bool,
+        starts_transfer: bool,
         /// The range of page numbers to keep.
         pages: Range<u64>,
         /// The highest LSN that any of the pages may have.
-        upto: Lsn,
+        max_page_lsn: Lsn,
         /// The page images that the peer sent.
         images: Vec<StoredPage>,
     },
     /// Commit the staged pages.
     Commit {
         /// The receiving node's slot (index in the shard).
-        slot: usize,
+        node_slot: usize,
         /// The receiving segment.
         segment: SegmentId,
         /// The token to report when the commit is durable.
-        token: ControlToken,
+        completion_token: ControlToken,
         /// The received pages include every record of the segment up to this LSN.
         complete_lsn: Lsn,
     },
@@ -70,8 +70,8 @@ impl<S: Storage> Shard<S> {
         for _ in 0..count {
             let Some(job) = self.transfers.staging_jobs.borrow_mut().pop_front() else { break };
             match job {
-                StagingJob::Stage { slot, segment, is_first, pages, upto, images } => {
-                    if is_first {
+                StagingJob::Stage { slot, segment, starts_transfer, pages, max_page_lsn, images } => {
+                    if starts_transfer {
                         self.drop_staged_pages(slot, segment);
                         let store_id = self.nodes[slot].store.borrow().store_id();
                         self.transfers.staged_pages.borrow_mut().insert(
@@ -79,11 +79,12 @@ impl<S: Storage> Shard<S> {
                             StagedPages { store_id, updates: StagedUpdates::default() },
                         );
                     }
-                    let updates = verify_received_pages(&self.handle.page_work, images, pages, upto).await;
+                    let updates =
+                        verify_received_pages(&self.handle.page_work, images, pages, max_page_lsn).await;
                     self.stage_received_pages(slot, segment, updates).await?;
                 }
-                StagingJob::Commit { slot, segment, token, complete_lsn } => {
-                    self.commit_staged_pages(slot, segment, token, complete_lsn).await?;
+                StagingJob::Commit { node_slot, segment, completion_token, complete_lsn } => {
+                    self.commit_staged_pages(node_slot, segment, completion_token, complete_lsn).await?;
                 }
             }
         }

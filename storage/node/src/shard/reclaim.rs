@@ -67,7 +67,7 @@ impl<S: Storage> Shard<S> {
         let now = (self.handle.periodic_ticks(), self.handle.counters().chunks_recycled);
         let before = self.reclaim.last_start_tick_and_chunks.replace(now);
         if now != before {
-            self.store_discards().await?;
+            self.apply_discards().await?;
             self.remove_retired_pages().await?;
         }
         if now.0 != before.0 {
@@ -117,7 +117,7 @@ impl<S: Storage> Shard<S> {
 
     /// Applies to the page stores the queued records that discard a page. Such a record does not depend on the page's
     /// earlier contents, so it is applied as soon as page images may include its LSN.
-    async fn store_discards(&self) -> Result<(), ShardError> {
+    async fn apply_discards(&self) -> Result<(), ShardError> {
         self.collect_discards();
         // Discards that arrive meanwhile wait until the other background work has run.
         let mut left: usize = self.reclaim.discards.borrow().values().map(VecDeque::len).sum();

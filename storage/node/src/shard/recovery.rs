@@ -92,7 +92,7 @@ impl<S: Storage> Shard<S> {
                 .for_each(|pg| shard.handle_catch_up_event(CatchUpEvent::GroupChanged(*pg)));
         }
         shard.checkpoint.replace(checkpoint);
-        scanned.iter().for_each(|chunk| shard.replace_lost_copies(chunk));
+        scanned.iter().for_each(|chunk| shard.rewrite_damaged_blocks(chunk));
         Ok((shard, oldest_needed))
     }
 
@@ -122,10 +122,10 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Queues the records of log blocks with damaged copies to be written again, ahead of any new records.
-    fn replace_lost_copies(&self, chunk: &ScannedChunk) {
+    fn rewrite_damaged_blocks(&self, chunk: &ScannedChunk) {
         let blocks = chunk.scan.blocks.chunk_by(|a, b| a.offset == b.offset).map(|holders| &holders[0]);
         let mut rotten = 0;
-        for block in blocks.filter(|block| block.lacks_copies) {
+        for block in blocks.filter(|block| block.has_damaged_copies) {
             // Missing copies in the last write may just be a torn write, not corruption.
             rotten += u64::from(block.header.flushed_position < chunk.scan.flushed_position);
             if block.header.kind == BlockKind::Records
@@ -428,7 +428,7 @@ fn restore_records(
             let Some(RestoringSegment { core, is_valid, .. }) = cores.get_mut(&part.segments[slot]) else {
                 continue;
             };
-            let records = Some(&contents[part.records]).filter(|records| !records.is_empty());
+            let records = Some(&contents[part.record_range]).filter(|records| !records.is_empty());
             let batch =
                 records.map(|records| RecordBatch::parse(SharedBytes::from(records.to_vec()))).transpose();
             *is_valid &= batch.is_ok_and(|batch| core.restore_batch(batch.as_ref(), part.positions).is_ok());

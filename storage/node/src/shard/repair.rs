@@ -105,7 +105,7 @@ impl<S: Storage> Shard<S> {
                 }
                 !known
             }
-            MaterialiseError::NewerImage(_) | MaterialiseError::RecordsTrimmed => false,
+            MaterialiseError::ImageTooNew(_) | MaterialiseError::RecordsTrimmed => false,
             // A lost store was already counted when it was marked lost.
             MaterialiseError::LostStore | MaterialiseError::Shard(_) => false,
         };
@@ -157,11 +157,12 @@ impl<S: Storage> Shard<S> {
     /// Queues a log block's records to be appended again, for those nodes in `holders` whose segments still need the
     /// records.
     pub(super) fn reappend_block_records(&self, holders: CopySet, batches: Vec<BlockBatch>, payload: &[u8]) {
-        for BlockBatch { positions, records, .. } in batches {
-            let Ok(batch) = RecordBatch::parse(SharedBytes::from(payload[records].to_vec())) else {
+        for BlockBatch { positions, record_range, .. } in batches {
+            let Ok(batch) = RecordBatch::parse(SharedBytes::from(payload[record_range].to_vec())) else {
                 continue;
             };
-            let (pg, first, last) = (batch.summary().pg(), batch.summary().first(), batch.summary().last());
+            let (pg, first, last) =
+                (batch.summary().pg(), batch.summary().first_lsn(), batch.summary().last_lsn());
             for (slot, node) in self.nodes.iter().enumerate().filter(|(slot, _)| holders.contains(*slot)) {
                 let is_needed =
                     last > self.applied_lsn(slot, pg) && !self.is_record_truncated(slot, pg, first);
@@ -244,7 +245,7 @@ impl<S: Storage> Shard<S> {
                 if self.nodes[other].needs_rebuild.get() {
                     continue;
                 }
-                match self.copy_store(slot, other).await {
+                match self.rebuild_store_from_node(slot, other).await {
                     Ok(()) => break,
                     Err(ShardError::Store(StoreError::Full)) => {}
                     // The source store's index may be damaged. The next access to it will show that.
@@ -257,7 +258,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Replaces an unusable page store with a copy of another node's store, under a new ID.
-    async fn copy_store(&self, slot: usize, from: usize) -> Result<(), ShardError> {
+    async fn rebuild_store_from_node(&self, slot: usize, from: usize) -> Result<(), ShardError> {
         let peer = Rc::clone(&self.nodes[from].store.borrow());
         let mut identity = self.identity.borrow().clone();
         let (id, store_id) = &mut identity.nodes[slot];

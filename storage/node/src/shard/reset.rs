@@ -30,7 +30,7 @@ impl<S: Storage> Shard<S> {
     /// Signals that this shard, whose page store is unusable, should be reset to empty. The signal is given only if the
     /// last gossip round shows that every protection group has a write quorum without this shard. Otherwise this
     /// requests the peers' statuses again. Called in every gossip round.
-    pub(super) fn reset_if_safe(&self) {
+    pub(super) fn signal_reset_if_safe(&self) {
         if !self.has_lost_all_pages() {
             return;
         }

@@ -23,7 +23,7 @@ impl<S: Storage> Shard<S> {
     ) -> Result<Vec<u8>, MaterialiseError> {
         let (pg, page, upto) = (read.to.pg, read.page, read.read_point);
         if self.outbound.supports_page_parts(to)
-            && let Some(parts) = self.page_parts(slot, pg, page, upto).await
+            && let Some(parts) = self.encode_page_parts(slot, pg, page, upto).await
         {
             self.update_counters(|counters| counters.pages_served_in_parts += 1);
             return Ok(parts);
@@ -34,7 +34,7 @@ impl<S: Storage> Shard<S> {
     /// Returns a page's stored form and later log records, for the reader to assemble. Returns `None` if the page is
     /// better materialised on this node. Also returns `None` on any error. The caller then materialises the page, and
     /// handles the error when it occurs again.
-    async fn page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
+    async fn encode_page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
         let (contained, store) = (self.applied_lsn(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
         if self.reads.cached_page(page, contained, upto).is_some() {
             return None;

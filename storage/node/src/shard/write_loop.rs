@@ -291,20 +291,20 @@ impl<S: Storage> Shard<S> {
     }
 
     #[inline(never)]
-    fn process_output(&self, slot: usize, core: &SegmentCore, output: SegmentOutput) {
+    fn process_output(&self, node_slot: usize, core: &SegmentCore, output: SegmentOutput) {
         let address = core.control_state().address;
         match output {
             SegmentOutput::PersistRecords { token, batch, positions } => self
                 .writes
                 .pending
                 .borrow_mut()
-                .push_records(slot, address.segment, address.pg, token, batch, positions),
+                .push_records(node_slot, address.segment, address.pg, token, batch, positions),
             SegmentOutput::PersistControl { token, control } => {
-                let items = self.encode_control_items(slot, &core.restore_point(), &control);
-                self.writes.pending.borrow_mut().push_control(slot, address.segment, token, items);
+                let items = self.encode_control_items(node_slot, &core.restore_point(), &control);
+                self.writes.pending.borrow_mut().push_control(node_slot, address.segment, token, items);
             }
             SegmentOutput::DiscardRecords { token } => {
-                self.writes.pending.borrow_mut().discard(slot, address.segment, token);
+                self.writes.pending.borrow_mut().discard(node_slot, address.segment, token);
             }
             SegmentOutput::HistoryInstalled { .. } => {
                 // Durable images never pass the persisted VDL, below which nothing is ever truncated, but cached pages
@@ -312,12 +312,21 @@ impl<S: Storage> Shard<S> {
                 self.reads.clear_page_cache();
                 self.background_signal.set();
             }
-            SegmentOutput::ServePage { to, read } => self.queue_read(ReadJob::Page { slot, to, read }),
-            SegmentOutput::ServeRecords { to, requester, epochs, after_lsn, upto_lsn, max_bytes } => {
+            SegmentOutput::ServePage { reply_to, read } => {
+                self.queue_read(ReadJob::Page { node_slot, to: reply_to, read })
+            }
+            SegmentOutput::ServeRecords {
+                reply_to: to,
+                requester,
+                epochs,
+                after_lsn,
+                upto_lsn,
+                max_bytes,
+            } => {
                 self.queue_read(ReadJob::Records {
-                    slot,
+                    slot: node_slot,
                     address,
-                    to,
+                    reply_to: to,
                     requester_kind: requester,
                     epochs,
                     after: after_lsn,
@@ -325,23 +334,23 @@ impl<S: Storage> Shard<S> {
                     max_bytes,
                 });
             }
-            SegmentOutput::ServeImages { to, response } => {
-                self.handle_catch_up_event(CatchUpEvent::PagesRequested { to, request: response })
+            SegmentOutput::ServeImages { reply_to: to, response } => {
+                self.handle_catch_up_event(CatchUpEvent::PagesRequested { to, response })
             }
-            SegmentOutput::StageImages { is_first, pages, max_lsn, images } => {
+            SegmentOutput::StageImages { is_first: starts_transfer, pages, max_lsn, images } => {
                 let segment = address.segment;
                 self.queue_staging(StagingJob::Stage {
-                    slot,
+                    slot: node_slot,
                     segment,
-                    is_first,
+                    starts_transfer,
                     pages,
-                    upto: max_lsn,
+                    max_page_lsn: max_lsn,
                     images,
                 });
             }
-            SegmentOutput::CommitImages { token, restore_point } => {
+            SegmentOutput::CommitImages { token: completion_token, restore_point } => {
                 let (segment, complete_lsn) = (address.segment, restore_point.complete_lsn);
-                self.queue_staging(StagingJob::Commit { slot, segment, token, complete_lsn });
+                self.queue_staging(StagingJob::Commit { node_slot, segment, completion_token, complete_lsn });
             }
             SegmentOutput::Send { to, message } => self.outgoing.borrow_mut().push(to, message),
         }

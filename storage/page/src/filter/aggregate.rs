@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::codec::{take_array, take_u16};
 use super::compare::{decode_decimal, decode_signed};
-use super::{LENGTH_PREFIXED, RowFilter, Verdict};
+use super::{LENGTH_PREFIXED_MARKER, RowFilter, Verdict};
 use crate::{PAGE_BYTES, Page, SLOT_BYTES};
 
 /// The two bytes that mark a filtered page in a response as holding aggregates rather than rows. They take the place of
@@ -17,7 +17,7 @@ pub const MAX_SUMMED_FIELDS: usize = 64;
 const MAX_ROWS: usize = PAGE_BYTES / SLOT_BYTES;
 /// The largest absolute value that is summed, chosen so that the sum over a page fits in 64 bits.
 const MAX_SUMMED_VALUE: i64 = i64::MAX / MAX_ROWS as i64;
-const MAX_SCALE: u8 = 18;
+const MAX_DECIMAL_SCALE: u8 = 18;
 const FIELD_TOTAL_BYTES: usize = 27;
 
 /// How aggregation treats a field.
@@ -99,7 +99,7 @@ impl FieldTotal {
     fn decode(bytes: &mut &[u8]) -> Option<Self> {
         let (field_index, [scale]) = (take_u16(bytes)?, take_array(bytes)?);
         let [min, max, sum] = [(); 3].map(|()| take_array(bytes).map(i64::from_le_bytes));
-        (scale <= MAX_SCALE).then_some(Self { field_index, scale, min: min?, max: max?, sum: sum? })
+        (scale <= MAX_DECIMAL_SCALE).then_some(Self { field_index, scale, min: min?, max: max?, sum: sum? })
     }
 }
 
@@ -191,7 +191,7 @@ impl RowFilter {
             }
             let before = fields;
             let (tag, value) = self.layout.take_field(&mut fields)?;
-            let is_counted = self.layout.value_lengths[usize::from(tag)] == LENGTH_PREFIXED;
+            let is_counted = self.layout.value_lengths[usize::from(tag)] == LENGTH_PREFIXED_MARKER;
             let number = match role {
                 FieldRole::IntegerTotal if tag != 0 && !is_counted => {
                     decode_signed(value).map(|units| (units, 0))
@@ -231,5 +231,5 @@ fn decimal_to_units(value: &[u8]) -> Option<(i64, u8)> {
     let power = 10_i64.checked_pow(shift.unsigned_abs())?;
     let units =
         if shift < 0 { (whole % power == 0).then_some(whole / power) } else { whole.checked_mul(power) };
-    (scale <= MAX_SCALE).then_some((units? * i64::from(sign), scale))
+    (scale <= MAX_DECIMAL_SCALE).then_some((units? * i64::from(sign), scale))
 }

@@ -1,7 +1,7 @@
 //! Tests the output of row filters, and that no program or response causes a panic.
 
 use redoubt_page::filter::{
-    Comparison, DROP_ROW, FieldRole, FieldTest, Group, KEEP_ROW, LENGTH_PREFIXED, OUTCOME_LESS,
+    Comparison, DROP_ROW, FieldRole, FieldTest, Group, KEEP_ROW, LENGTH_PREFIXED_MARKER, OUTCOME_LESS,
     PageAggregation, RowFilter, RowLayout,
 };
 use redoubt_page::{Op, Page, PageId, PageKind, apply_op};
@@ -13,7 +13,7 @@ const PAGE_KIND: PageKind = PageKind::new(7);
 /// A filter that keeps rows whose first field is below five, and omits their second field. In these test rows, a
 /// field's tag (type byte) equals the length of its value.
 fn below_five_filter(pass_target: u8) -> Option<RowFilter> {
-    let value_lengths = std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED });
+    let value_lengths = std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED_MARKER });
     let test = FieldTest {
         field_index: 0,
         comparable_tags: 1..=8,
@@ -79,7 +79,7 @@ fn aggregate_rows(role: FieldRole, flags: u8, fields: &[&[u8]]) -> Option<Vec<Ve
     let layout = RowLayout {
         kind: PAGE_KIND,
         header_bytes: 0,
-        value_lengths: std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED }),
+        value_lengths: std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { LENGTH_PREFIXED_MARKER }),
     };
     let filter = RowFilter::new(layout, Vec::new(), vec![1])?
         .with_aggregation(PageAggregation { page_flag_mask: 2, roles: vec![role] })?;

@@ -5,14 +5,14 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PageId, PgId};
 
-use super::{CatchUpAction, RETRY_MS};
+use super::{CatchUpAction, RETRY_INTERVAL_MS};
 use crate::backoff::Backoff;
 use crate::ids::{SegmentId, SenderId};
 use crate::message::{Address, Images};
 
 /// An outgoing transfer ends when its receiver has sent no request for this long. That is long enough to survive one
 /// lost request.
-const TIMEOUT_MS: u64 = 3 * RETRY_MS;
+const TRANSFER_TIMEOUT_MS: u64 = 3 * RETRY_INTERVAL_MS;
 
 /// Identifies a page transfer from one segment to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,7 +92,7 @@ impl Donor {
             let state = core::mem::replace(&mut donation.state, DonorState::Waiting);
             *donation = OutgoingTransfer { state, ..OutgoingTransfer::new(&request) };
         }
-        donation.expires_at_ms = now_ms + TIMEOUT_MS;
+        donation.expires_at_ms = now_ms + TRANSFER_TIMEOUT_MS;
         if donation.should_serve(to, request.first_page) {
             match &mut donation.state {
                 DonorState::Waiting => donation.serve(to, request, actions),
@@ -110,7 +110,7 @@ impl Donor {
     pub(super) fn renew_timeout(&mut self, now_ms: u64, donor: SegmentId, receiver: Address) {
         let id = TransferId { pg: receiver.pg, donor, receiver: receiver.segment };
         if let Some(donation) = self.transfers.get_mut(&id) {
-            donation.expires_at_ms = now_ms + TIMEOUT_MS;
+            donation.expires_at_ms = now_ms + TRANSFER_TIMEOUT_MS;
         }
     }
 
@@ -183,8 +183,8 @@ impl OutgoingTransfer {
         self.last_sent.is_none() || first_page <= self.first_page || self.resend_backoff.on_tick()
     }
 
-    fn serve(&mut self, to: SenderId, request: Images, actions: &mut Vec<CatchUpAction>) {
-        self.state = DonorState::Reading { at: request.read_point, to, first_page: request.first_page };
-        actions.push(CatchUpAction::ServePages { to, request });
+    fn serve(&mut self, to: SenderId, response: Images, actions: &mut Vec<CatchUpAction>) {
+        self.state = DonorState::Reading { at: response.read_point, to, first_page: response.first_page };
+        actions.push(CatchUpAction::ServePages { to, response });
     }
 }

@@ -47,10 +47,10 @@ pub(crate) enum PagesAction {
     /// reflect, but the peer may not know that.
     Acknowledge,
     /// Record that this tail segment cannot continue, because its peers no longer have the records that it lacks.
-    MarkTailStuck,
+    MarkTailStalled,
     /// Accept the offered page transfer, but request its first message again. The new request asks for all pages that
     /// changed after this segment's coalesced LSN (the LSN that its page images include).
-    Request(ImageRequest),
+    RequestFirstPages(ImageRequest),
     /// Send the page requests that are due, because the received message may have changed the set of donors (segments
     /// that supply pages).
     RequestNext,
@@ -160,7 +160,7 @@ impl TransferReceiver {
             if !is_first || !self.should_accept_offer(own, message) {
                 return match own.is_tail {
                     _ if message.pg_tail <= own.scl => PagesAction::Acknowledge,
-                    true => PagesAction::MarkTailStuck,
+                    true => PagesAction::MarkTailStalled,
                     false => PagesAction::Ignore,
                 };
             }
@@ -172,7 +172,7 @@ impl TransferReceiver {
             {
                 transfer.changed_after = own.coalesced_lsn;
                 let request = transfer.build_request(own, message.from, own.pages.start);
-                return request.map_or(PagesAction::Ignore, PagesAction::Request);
+                return request.map_or(PagesAction::Ignore, PagesAction::RequestFirstPages);
             }
         }
         let open = self.transfer.as_mut().filter(|transfer| transfer.expects_more_pages());

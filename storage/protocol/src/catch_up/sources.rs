@@ -21,7 +21,7 @@ const MIN_RANGE_PAGES: u64 = 256;
 /// across transfers. It doubles whenever a donor responds after exceeding it (`storage/protocol/README.md`, rule 30).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RetryLimit {
-    doublings: u32,
+    doubling_count: u32,
     /// The donor segment that last exceeded the limit on timeouts.
     timed_out_donor: Option<SegmentId>,
 }
@@ -29,12 +29,12 @@ pub(super) struct RetryLimit {
 impl RetryLimit {
     pub(super) fn on_response(&mut self, from: SegmentId) {
         if self.timed_out_donor.take_if(|overdue| *overdue == from).is_some() {
-            self.doublings = MAX_LIMIT_DOUBLINGS.min(self.doublings + 1);
+            self.doubling_count = MAX_LIMIT_DOUBLINGS.min(self.doubling_count + 1);
         }
     }
 
     fn max_timeouts(self) -> u32 {
-        MAX_SOLE_DONOR_TIMEOUTS << self.doublings
+        MAX_SOLE_DONOR_TIMEOUTS << self.doubling_count
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) enum StoreJob {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PublishStage {
-    Read,
+    ReadRevision,
     CheckEpochBeforeWrite { revision: u64 },
     Write { revision: u64 },
     CheckEpochAfterWrite,
@@ -70,7 +70,7 @@ impl MembershipCore {
         self.is_request_outstanding = true;
         Some(match job {
             StoreJob::Single(request) => request.clone(),
-            StoreJob::Publish(pg, _, PublishStage::Read) => LayoutRequest::ReadGroup(*pg),
+            StoreJob::Publish(pg, _, PublishStage::ReadRevision) => LayoutRequest::ReadGroup(*pg),
             StoreJob::Publish(
                 _,
                 _,
@@ -127,10 +127,10 @@ impl MembershipCore {
                 self.is_deposed = true;
                 return;
             }
-            (PublishStage::Read, LayoutResponse::Group(_, stored)) if stored == next => {
+            (PublishStage::ReadRevision, LayoutResponse::Group(_, stored)) if stored == next => {
                 PublishStage::CheckEpochAfterWrite
             }
-            (PublishStage::Read, LayoutResponse::Group(revision, _)) => {
+            (PublishStage::ReadRevision, LayoutResponse::Group(revision, _)) => {
                 PublishStage::CheckEpochBeforeWrite { revision }
             }
             (PublishStage::CheckEpochBeforeWrite { revision }, LayoutResponse::Epoch(_)) => {
@@ -141,7 +141,7 @@ impl MembershipCore {
                 PublishStage::CheckEpochAfterWrite
             }
             (PublishStage::CheckEpochAfterWrite, LayoutResponse::Epoch(_)) => return self.on_published(pg),
-            _ => PublishStage::Read,
+            _ => PublishStage::ReadRevision,
         };
         self.store_jobs.push_front(StoreJob::Publish(pg, next, stage));
     }
@@ -160,12 +160,12 @@ impl MembershipCore {
     }
 
     pub(super) fn publish(&mut self, pg: PgId, membership: Arc<Membership>) {
-        self.store_jobs.push_back(StoreJob::Publish(pg, membership, PublishStage::Read));
+        self.store_jobs.push_back(StoreJob::Publish(pg, membership, PublishStage::ReadRevision));
     }
 
     /// Starts writing a change's next membership to the metadata store, unless that write is in progress. If a new
     /// segment of the change was created on a spare node, this also requests that the node be marked active.
-    pub(super) fn publish_once(&mut self, pg: PgId, change: &Change, next: Arc<Membership>) {
+    pub(super) fn start_publishing(&mut self, pg: PgId, change: &Change, next: Arc<Membership>) {
         for (_, Member { node, zone, .. }) in
             change.replacements.iter().filter(|_| change.step == ChangeStep::Creating)
         {

@@ -69,7 +69,7 @@ impl MembershipCore {
     }
 
     fn has_failed_recently(&self, node: NodeId) -> bool {
-        self.failed_at_ms.get(&node).is_some_and(|at_ms| self.now_ms < at_ms + 4 * self.timeout_ms)
+        self.creation_failed_at_ms.get(&node).is_some_and(|at_ms| self.now_ms < at_ms + 4 * self.timeout_ms)
     }
 
     pub(super) fn reason_to_leave(&self, pg: PgId, member: &Member) -> Option<ChangeReason> {

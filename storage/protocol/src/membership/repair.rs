@@ -58,7 +58,7 @@ impl MembershipCore {
         let groups: Vec<_> = opening.reports().iter().map(|group| Arc::clone(&group.membership)).collect();
         let mut loads = self.node_loads(&groups);
         for (pg, group) in (0_u32..).map(PgId::new).zip(opening.reports()) {
-            if let Some(survey) = self.assess_reports(pg, group).filter(|_| opening.has_all_groups()) {
+            if let Some(survey) = self.assess_group_health(pg, group).filter(|_| opening.has_all_groups()) {
                 self.begin_repair(pg, &group.membership, &survey, &mut loads);
             }
         }
@@ -84,7 +84,7 @@ impl MembershipCore {
     /// Segments that are merely unresponsive do not justify a repair (`storage/protocol/README.md`, rule 21). The
     /// metadata store may have lost the record of an earlier repair. The segments that do respond could then be the
     /// outdated ones that this earlier repair abandoned.
-    fn assess_reports(&self, pg: PgId, group: &GroupReports) -> Option<GroupHealth> {
+    fn assess_group_health(&self, pg: PgId, group: &GroupReports) -> Option<GroupHealth> {
         let available_segments: Vec<_> =
             group.reports.iter().filter(|r| r.is_healthy()).map(|r| r.from.segment).collect();
         let is_given_up = |m: &Member| {
@@ -211,22 +211,23 @@ impl MembershipCore {
             return RepairProgress::Published(target);
         }
         if repair.members_to_create.is_empty() {
-            self.publish_once(pg, change, target);
+            self.start_publishing(pg, change, target);
             change.step = ChangeStep::Publishing;
             return RepairProgress::Waiting;
         }
         if self.now_ms >= change.started_ms.saturating_add(self.creation_timeout_ms) {
             self.timed_out_creations
                 .extend(repair.members_to_create.iter().map(|new| (new.node, new.segment)));
-            self.failed_at_ms.extend(repair.members_to_create.iter().map(|new| (new.node, self.now_ms)));
+            self.creation_failed_at_ms
+                .extend(repair.members_to_create.iter().map(|new| (new.node, self.now_ms)));
             return RepairProgress::Abandoned;
         }
         for new in &repair.members_to_create {
             let create = CreateSegment {
                 to: Address { pg, segment: new.segment },
-                request: self.new_segment.request,
-                volume: self.new_segment.volume,
-                segment_pages: self.new_segment.segment_pages,
+                request: self.new_segment_params.request,
+                volume: self.new_segment_params.volume,
+                segment_pages: self.new_segment_params.segment_pages,
                 volume_epoch: self.epoch,
                 history: Arc::new(TruncationHistory::new(VolumeEpoch::ZERO)),
                 membership: Arc::clone(&target),

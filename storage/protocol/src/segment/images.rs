@@ -32,7 +32,7 @@ impl SegmentCore {
         // Pages as of an LSN that the peer has already passed would be of no use to it.
         if !self.is_undamaged
             || self.is_log_only()
-            || self.links.scl() < pg_tail
+            || self.record_links.scl() < pg_tail
             || pg_tail <= changed_after
             || self.check_gap_fill_epochs(epochs, source).is_err()
         {
@@ -52,7 +52,7 @@ impl SegmentCore {
         self.serve_images(to, &ask);
     }
 
-    fn serve_images(&mut self, to: SenderId, ask: &ImageRequest) {
+    fn serve_images(&mut self, reply_to: SenderId, ask: &ImageRequest) {
         let response = Images {
             to: Address { pg: self.durable_control.address.pg, segment: ask.from },
             from: self.durable_control.address.segment,
@@ -65,7 +65,7 @@ impl SegmentCore {
             next_page: None,
             images: PageImages::StoredForm(Vec::new()),
         };
-        self.queue_output(SegmentOutput::ServeImages { to, response });
+        self.queue_output(SegmentOutput::ServeImages { reply_to, response });
     }
 
     /// Handles a peer's request for pages. The page transfer continues from the peer's position, or restarts if page
@@ -76,8 +76,8 @@ impl SegmentCore {
         }
         // In an idle group, the requested LSN may be a later VDL than this segment has received.
         let needed = if ask.source == FillSource::Peer { ask.pg_tail } else { ask.read_point };
-        let is_known =
-            needed <= self.persisted_positions.vdl && ask.pg_tail <= ask.read_point.min(self.links.scl());
+        let is_known = needed <= self.persisted_positions.vdl
+            && ask.pg_tail <= ask.read_point.min(self.record_links.scl());
         // The read floor does not matter: a page can be rebuilt as of this LSN as long as no image has passed it.
         let is_served = ask.read_point >= self.coalesced_lsn.max(self.gc_lsn);
         let is_here =
@@ -105,8 +105,8 @@ impl SegmentCore {
         match self.transfer_receiver.on_pages(&own, from, &message) {
             PagesAction::Ignore => {}
             PagesAction::Acknowledge => self.send_ack(from),
-            PagesAction::MarkTailStuck => self.mark_tail_stalled(from),
-            PagesAction::Request(request) => self.send(from, Message::ImageRequest(request)),
+            PagesAction::MarkTailStalled => self.mark_tail_stalled(from),
+            PagesAction::RequestFirstPages(request) => self.send(from, Message::ImageRequest(request)),
             PagesAction::RequestNext => self.request_next_images(),
             PagesAction::Stage { pages, is_last } => {
                 let is_first = pages.start == own.pages.start;
@@ -130,7 +130,7 @@ impl SegmentCore {
             address: self.durable_control.address,
             epochs: Epochs { volume: self.newest_control.volume_epoch, ..self.durable_control.epochs() },
             pages: self.durable_control.pages(),
-            scl: self.links.scl(),
+            scl: self.record_links.scl(),
             coalesced_lsn: self.coalesced_lsn,
             is_tail: self.is_tail(),
             must_replace_full_segment: self.must_replace_full_segment(),
@@ -140,7 +140,7 @@ impl SegmentCore {
 
     /// Returns requests that invite the other full segments to supply some of the pages that this segment is receiving
     /// from a peer. The requests are returned only once per transfer.
-    pub(crate) fn image_invitations(&mut self) -> Vec<ImageRequest> {
+    pub(crate) fn take_donor_invitations(&mut self) -> Vec<ImageRequest> {
         if !self.is_receiving_pages() {
             return Vec::new();
         }
@@ -206,7 +206,7 @@ impl SegmentCore {
     /// be stored, because it can be fetched from peers after the transfer.
     #[inline]
     pub(super) fn is_above_transfer_gap(&self, batch: &RecordBatch) -> bool {
-        let held = || if self.is_tail() { self.links.highest_lsn() } else { self.links.scl() };
+        let held = || if self.is_tail() { self.record_links.highest_lsn() } else { self.record_links.scl() };
         self.is_transfer_closing_gap() && batch.summary().prev_pg_lsn() > held()
     }
 
@@ -216,7 +216,7 @@ impl SegmentCore {
     pub(super) fn is_transfer_closing_gap(&self) -> bool {
         self.transfer_receiver
             .target()
-            .is_some_and(|target| !self.is_tail() || target.pg_tail > self.links.scl())
+            .is_some_and(|target| !self.is_tail() || target.pg_tail > self.record_links.scl())
     }
 
     fn commit_images(&mut self, own: &ReceivingSegment) {
@@ -284,7 +284,7 @@ impl SegmentCore {
                 positions.pg_tail = done.pg_tail;
             }
         }
-        self.links.skip_to_lsn(done.pg_tail, self.persisted_positions.vdl);
+        self.record_links.skip_to_lsn(done.pg_tail, self.persisted_positions.vdl);
         self.coalesced_lsn = self.coalesced_lsn.max(done.pg_tail);
         self.gc_lsn = self.gc_lsn.max(done.pg_tail);
         self.send_ack(sender);

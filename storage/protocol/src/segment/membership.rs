@@ -62,7 +62,7 @@ impl SegmentCore {
             self.writer_connection.map(|_| (self.received_positions.vdl, self.received_positions.pg_tail));
         let own = control.membership.member(control.address.segment);
         if own.is_some_and(|own| {
-            own.has_reached_join_lsn(self.links.scl(), &self.durable_control.history, durable)
+            own.has_reached_join_lsn(self.record_links.scl(), &self.durable_control.history, durable)
         }) {
             self.newest_control.has_joined = true;
             self.persist_control(None);

@@ -92,7 +92,7 @@ pub enum SegmentOutput {
     /// `PageReply`.
     ServePage {
         /// The driver's handle for the sender of the request.
-        to: SenderId,
+        reply_to: SenderId,
         /// The read request.
         read: ReadPage,
     },
@@ -101,7 +101,7 @@ pub enum SegmentOutput {
     /// mistaken for valid ones (README, rule 7).
     ServeRecords {
         /// The driver's handle for the sender of the request.
-        to: SenderId,
+        reply_to: SenderId,
         /// The kind of requester, which determines the form of the response.
         requester: RecordRequester,
         /// The epochs in effect now.
@@ -118,7 +118,7 @@ pub enum SegmentOutput {
     /// pass this output to `CatchUp` as `PagesRequested`, which pins the read point.
     ServeImages {
         /// The driver's handle for the sender of the request.
-        to: SenderId,
+        reply_to: SenderId,
         /// The `Images` message to send. The driver fills in the pages and `next_page`.
         response: Images,
     },

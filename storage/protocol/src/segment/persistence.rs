@@ -4,22 +4,22 @@ use super::*;
 
 impl SegmentCore {
     #[inline(always)]
-    pub(super) fn persist_part(&mut self, from: SenderId, part: RecordBatch) {
-        let token = self.allocate_token();
+    pub(super) fn persist_batch_part(&mut self, from: SenderId, part: RecordBatch) {
+        let token = self.allocate_persist_token();
         // A recovery's copies are received under its promised epoch, which may be newer than that of the received
         // positions.
         let positions =
             LogPositions { volume_epoch: self.newest_control.volume_epoch, ..self.received_positions };
-        self.links.insert(part.summary(), token, positions.volume_epoch);
+        self.record_links.insert(part.summary(), token, positions.volume_epoch);
         self.unflushed_writes.push_back(UnflushedWrite {
             token,
-            first: part.summary().first(),
+            first_lsn: part.summary().first_lsn(),
             positions,
             from,
         });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: Some(part), positions });
         if self.bugs.has(InjectedBug::AckBeforeFlush) {
-            let scl = self.links.highest_lsn();
+            let scl = self.record_links.highest_lsn();
             self.send_ack_with_scl(from, scl);
         }
     }
@@ -28,9 +28,9 @@ impl SegmentCore {
         if self.received_positions == self.persisted_positions {
             return self.send_ack(from);
         }
-        let token = self.allocate_token();
+        let token = self.allocate_persist_token();
         let positions = self.received_positions;
-        self.unflushed_writes.push_back(UnflushedWrite { token, first: Lsn::ZERO, positions, from });
+        self.unflushed_writes.push_back(UnflushedWrite { token, first_lsn: Lsn::ZERO, positions, from });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
@@ -40,19 +40,19 @@ impl SegmentCore {
     pub fn persist_received_positions(&mut self) {
         let positions =
             LogPositions { volume_epoch: self.newest_control.volume_epoch, ..self.received_positions };
-        let alone = self.unflushed_writes.iter().rev().find(|intent| intent.first == Lsn::ZERO);
+        let alone = self.unflushed_writes.iter().rev().find(|intent| intent.first_lsn == Lsn::ZERO);
         let newest = alone.map_or(self.persisted_positions, |intent| intent.positions);
         let is_news = positions.vdl > newest.vdl || positions.read_floor > newest.read_floor;
         let told_by = self.unflushed_writes.back().map(|intent| intent.from).or(self.writer_connection);
         let Some(from) = told_by.filter(|_| is_news && self.health == Health::Running) else { return };
-        let token = self.allocate_token();
-        self.unflushed_writes.push_back(UnflushedWrite { token, first: Lsn::ZERO, positions, from });
+        let token = self.allocate_persist_token();
+        self.unflushed_writes.push_back(UnflushedWrite { token, first_lsn: Lsn::ZERO, positions, from });
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
-    pub(super) fn allocate_token(&mut self) -> PersistToken {
-        let token = PersistToken::new(self.next_token);
-        self.next_token += 1;
+    pub(super) fn allocate_persist_token(&mut self) -> PersistToken {
+        let token = PersistToken::new(self.next_persist_token);
+        self.next_persist_token += 1;
         token
     }
 
@@ -70,10 +70,10 @@ impl SegmentCore {
                 // These records were discarded when the newer epoch was promised.
                 continue;
             }
-            self.links.mark_persisted(done.token, done.first);
+            self.record_links.mark_persisted(done.token, done.first_lsn);
             self.update_persisted_positions(done.positions);
             if fenced {
-                self.links.advance_scl(false);
+                self.record_links.advance_scl(false);
                 self.send_ack_with_epoch(done.positions.volume_epoch, done.from);
                 continue;
             }
@@ -97,7 +97,7 @@ impl SegmentCore {
         let mut origin = None;
         for at in (0..self.unflushed_writes.len()).rev() {
             let done = self.unflushed_writes[at];
-            if done.token > upto || done.first > Lsn::ZERO {
+            if done.token > upto || done.first_lsn > Lsn::ZERO {
                 continue;
             }
             self.unflushed_writes.remove(at);
@@ -112,7 +112,7 @@ impl SegmentCore {
 
     #[inline(always)]
     fn acknowledge_durable_records(&mut self, origin: Option<SenderId>) {
-        let moved = self.links.advance_scl(self.bugs.has(InjectedBug::SclOverGaps));
+        let moved = self.record_links.advance_scl(self.bugs.has(InjectedBug::SclOverGaps));
         if let Some(origin) = origin {
             self.send_ack(origin);
         }
@@ -136,7 +136,7 @@ impl SegmentCore {
             self.persisted_positions.vdl = vdl;
             self.persisted_positions.pg_tail =
                 self.durable_control.history.clamp_to_untruncated(positions.pg_tail);
-            self.links.on_vdl_persisted(vdl);
+            self.record_links.on_vdl_persisted(vdl);
         }
     }
 

@@ -10,9 +10,9 @@ impl SegmentCore {
             return self.reject(from, seal.request, reason);
         }
         if seal.volume_epoch > self.newest_control.volume_epoch {
-            self.first_seal = Some(seal);
+            self.first_seal_of_epoch = Some(seal);
         }
-        let first = self.first_seal.filter(|first| first.volume_epoch == seal.volume_epoch);
+        let first = self.first_seal_of_epoch.filter(|first| first.volume_epoch == seal.volume_epoch);
         seal.request = first.map_or(RequestId::new(0), |first| first.request);
         if seal.volume_epoch == self.durable_control.volume_epoch {
             // The promise is already durable. Any later flush under an older epoch is discarded, so a report taken now
@@ -56,10 +56,10 @@ impl SegmentCore {
             return Err(RejectReason::BadRecords);
         }
         let newer = self.newest_control.is_superseded_by(&write.history, write.volume_epoch);
-        let is_too_deep = self.links.check_can_truncate(&write.history).is_err()
+        let is_too_deep = self.record_links.check_can_truncate(&write.history).is_err()
             || self.commits_truncated_records(&write.history);
         if newer && is_too_deep {
-            return Err(RejectReason::TruncationTooDeep { untracked_lsn: self.links.chain_base() });
+            return Err(RejectReason::TruncationTooDeep { untracked_lsn: self.record_links.chain_base() });
         }
         Ok(())
     }
@@ -162,12 +162,12 @@ impl SegmentCore {
 
     fn install_history(&mut self) {
         let history = Arc::clone(&self.durable_control.history);
-        if self.links.check_can_truncate(&history).is_err() {
+        if self.record_links.check_can_truncate(&history).is_err() {
             // The history was valid when it arrived. Since then, records that it truncates were linked at or below the
             // persisted VDL, which a correct history never does. The segment is now unusable and must not respond.
             return self.on_flush_failed();
         }
-        self.links.apply_history(&history);
+        self.record_links.apply_history(&history);
         for positions in [&mut self.received_positions, &mut self.persisted_positions] {
             positions.vdl = history.clamp_to_untruncated(positions.vdl);
             positions.pg_tail = history.clamp_to_untruncated(positions.pg_tail);
@@ -178,7 +178,7 @@ impl SegmentCore {
         self.coalesced_lsn = self.coalesced_lsn.min(limit);
         self.transfer_receiver.on_coalesced_lsn_lowered(self.coalesced_lsn);
         self.gc_lsn = self.gc_lsn.min(limit);
-        let scl = self.links.scl();
+        let scl = self.record_links.scl();
         self.queue_output(SegmentOutput::HistoryInstalled { history, scl });
     }
 
@@ -213,7 +213,7 @@ impl SegmentCore {
 
     /// The segment's current state, as reported to a recovery.
     fn seal_report(&self, request: RequestId) -> SealReport {
-        let (chain, cpls) = self.links.linked_runs_and_cpls();
+        let (chain, cpls) = self.record_links.linked_runs_and_cpls();
         SealReport {
             from: self.durable_control.address,
             request,
@@ -222,10 +222,10 @@ impl SegmentCore {
             has_joined: self.durable_control.has_joined,
             is_undamaged: self.is_undamaged,
             history: Arc::clone(&self.durable_control.history),
-            scl: self.links.scl(),
+            scl: self.record_links.scl(),
             persisted_vdl: self.persisted_positions.vdl,
             read_floor: self.persisted_positions.read_floor,
-            chain_base: self.links.chain_base(),
+            chain_base: self.record_links.chain_base(),
             chain,
             cpls,
         }

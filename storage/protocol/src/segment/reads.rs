@@ -3,13 +3,13 @@
 use super::*;
 
 /// The maximum number of bytes of records sent to a peer per request.
-const GAP_FILL_BYTES: u32 = 1024 * 1024;
+const MAX_GAP_FILL_BYTES: u32 = 1024 * 1024;
 
 impl SegmentCore {
     /// Accepts a page read, or rejects it with a reason.
     pub fn on_read(&mut self, from: SenderId, read: ReadPage) {
         match self.check_page_read(&read) {
-            Ok(()) => self.queue_output(SegmentOutput::ServePage { to: from, read }),
+            Ok(()) => self.queue_output(SegmentOutput::ServePage { reply_to: from, read }),
             Err(reason) => self.reject(from, read.request, reason),
         }
     }
@@ -41,7 +41,7 @@ impl SegmentCore {
         if read.read_point < read_floor {
             return Err(RejectReason::BelowReadFloor { read_floor });
         }
-        let scl = self.links.scl();
+        let scl = self.record_links.scl();
         if scl < read.read_point.min(read.pg_tail) && !self.bugs.has(InjectedBug::LaggingSegmentServesReads) {
             return Err(RejectReason::Behind { scl });
         }
@@ -54,7 +54,7 @@ impl SegmentCore {
     fn can_serve_early_read(&self, read: &ReadPage) -> bool {
         let ControlState { history, history_writer_epoch, has_joined, .. } = &self.durable_control;
         let has_base = *history_writer_epoch == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
-        let linked = self.links.linked_runs_and_cpls().0.into_iter().map(|run| (run.first, run.last));
+        let linked = self.record_links.linked_runs_and_cpls().0.into_iter().map(|run| (run.first, run.last));
         let mut held = linked.chain(self.waiting_extents().map(|(first, last, _)| (first, last)));
         let is_in_doubt = read.pg_tail < read.read_point
             && held.any(|(first, last)| last > read.pg_tail && first <= read.read_point)
@@ -74,7 +74,7 @@ impl SegmentCore {
     }
 
     pub(super) fn on_fetch(&mut self, from: SenderId, fetch: FetchRecords) {
-        let scl = self.links.scl();
+        let scl = self.record_links.scl();
         let admitted = self
             .check_recovery_epoch(fetch.volume_epoch)
             .and_then(|()| if self.is_retired() { Err(RejectReason::UnknownSegment) } else { Ok(()) })
@@ -82,7 +82,7 @@ impl SegmentCore {
         match admitted {
             Err(reason) => self.reject(from, fetch.request, reason),
             Ok(()) => self.queue_output(SegmentOutput::ServeRecords {
-                to: from,
+                reply_to: from,
                 requester: RecordRequester::Recovery(fetch.request),
                 epochs: self.durable_control.epochs(),
                 after_lsn: fetch.after_lsn,
@@ -99,13 +99,13 @@ impl SegmentCore {
         if let Err(reason) = self.check_epochs(ask.epochs) {
             return self.reject(from, RequestId::new(0), reason);
         }
-        let upto_lsn = ask.gap_end.min(self.links.scl());
+        let upto_lsn = ask.gap_end.min(self.record_links.scl());
         if upto_lsn <= ask.scl {
             // There is nothing to send, and the requester gets no response.
             return;
         }
         self.queue_output(SegmentOutput::ServeRecords {
-            to: from,
+            reply_to: from,
             requester: RecordRequester::Peer(Address {
                 pg: self.durable_control.address.pg,
                 segment: ask.from,
@@ -113,7 +113,7 @@ impl SegmentCore {
             epochs: self.durable_control.epochs(),
             after_lsn: ask.scl,
             upto_lsn,
-            max_bytes: GAP_FILL_BYTES,
+            max_bytes: MAX_GAP_FILL_BYTES,
         });
     }
 
@@ -130,13 +130,13 @@ impl SegmentCore {
             to: peer,
             from: self.durable_control.address.segment,
             epochs,
-            scl: self.links.scl(),
-            gap_end: self.links.gap_end().unwrap_or(Lsn::MAX),
+            scl: self.record_links.scl(),
+            gap_end: self.record_links.gap_end().unwrap_or(Lsn::MAX),
         })
     }
 
     /// Whether the segment has records above SCL that wait for a gap to close.
     pub fn has_gap(&self) -> bool {
-        self.links.gap_end().is_some()
+        self.record_links.gap_end().is_some()
     }
 }

@@ -30,7 +30,7 @@ impl SegmentCore {
 
     #[inline]
     pub(super) fn send_ack(&mut self, to: SenderId) {
-        self.send_ack_with_scl(to, self.links.scl());
+        self.send_ack_with_scl(to, self.record_links.scl());
     }
 
     #[inline]
@@ -42,7 +42,7 @@ impl SegmentCore {
 
     /// Sends an acknowledgement with a fenced writer's epoch. Only used by an injected bug.
     pub(super) fn send_ack_with_epoch(&mut self, volume_epoch: VolumeEpoch, to: SenderId) {
-        let (from, scl) = (self.durable_control.address, self.links.scl());
+        let (from, scl) = (self.durable_control.address, self.record_links.scl());
         self.outputs.push_back(CompactOutput::Ack { to, ack: AppendAck { from, volume_epoch, scl } });
     }
 
@@ -52,7 +52,7 @@ impl SegmentCore {
             request,
             volume_epoch: self.durable_control.volume_epoch,
             history_epoch: self.durable_control.history.epoch(),
-            scl: self.links.scl(),
+            scl: self.record_links.scl(),
         };
         self.send(to, Message::HistoryWritten(message));
     }
@@ -76,8 +76,8 @@ impl SegmentCore {
             volume_epoch: self.durable_control.volume_epoch,
             history_epoch: self.durable_control.history.epoch(),
             membership_epoch: self.durable_control.membership_epoch(),
-            scl: self.links.scl(),
-            highest_received_lsn: self.links.highest_lsn(),
+            scl: self.record_links.scl(),
+            highest_received_lsn: self.record_links.highest_lsn(),
             persisted_vdl: self.persisted_positions.vdl,
             coalesced_lsn: self.coalesced_lsn,
             read_floor: self.received_positions.read_floor,
@@ -93,12 +93,12 @@ impl SegmentCore {
 
     /// The LSN up to which the segment durably has all of its group's records, without a gap.
     pub fn scl(&self) -> Lsn {
-        self.links.scl()
+        self.record_links.scl()
     }
 
     /// The highest LSN that durable page images may include. No recovery can truncate a record at or below this LSN.
     pub fn coalesce_limit(&self) -> Lsn {
-        self.links.scl().min(self.persisted_positions.vdl)
+        self.record_links.scl().min(self.persisted_positions.vdl)
     }
 
     /// The newest VDL and read floor that are durable.
@@ -110,7 +110,7 @@ impl SegmentCore {
     /// must still be in the log, and are passed to `restore_batch` at the restart.
     pub fn restore_point(&self) -> RestorePoint {
         RestorePoint {
-            complete_lsn: self.links.chain_base(),
+            complete_lsn: self.record_links.chain_base(),
             persisted_vdl: self.persisted_positions.vdl,
             pg_tail: self.persisted_positions.pg_tail,
             read_floor: self.persisted_positions.read_floor,
@@ -131,14 +131,14 @@ impl SegmentCore {
 
     /// The extents of records above SCL, each as its first LSN, last LSN and the epoch under which it was received.
     pub fn waiting_extents(&self) -> impl Iterator<Item = (Lsn, Lsn, VolumeEpoch)> {
-        self.links.waiting_extent_info()
+        self.record_links.waiting_extent_info()
     }
 
     /// Asserts the order of the segment's LSNs: `GC LSN <= coalesced LSN <= min(SCL, persisted VDL)`, `SCL <= highest
     /// received LSN`, and `read floor <= VDL`. Also asserts that the durable epochs are never ahead of the promised
     /// ones.
     pub(super) fn check_order(&self) {
-        self.links.check_order();
+        self.record_links.check_order();
         let limit = self.coalesce_limit();
         assert!(self.gc_lsn <= self.coalesced_lsn, "collected {} above {}", self.gc_lsn, self.coalesced_lsn);
         assert!(self.coalesced_lsn <= limit, "coalesced {} is above {limit}", self.coalesced_lsn);

@@ -57,7 +57,7 @@ enum SubstitutionState {
 
 impl SubstitutionState {
     /// Advances the timer to `now_ms`. Returns the round-robin index of the peer to send a request to now, if any.
-    fn advance(&mut self, now_ms: u64) -> Option<usize> {
+    fn poll_peer_to_request(&mut self, now_ms: u64) -> Option<usize> {
         let turn = match *self {
             SubstitutionState::TimerNotStarted => {
                 *self = SubstitutionState::Waiting { until_ms: now_ms + SUBSTITUTION_DELAY_MS };
@@ -152,7 +152,8 @@ impl SegmentCore {
     /// they address.
     pub(crate) fn take_tail_requests(&mut self, now_ms: u64) -> Vec<(Option<SenderId>, Message)> {
         self.tail_state.stall = self.tail_state.stall.filter(|_| self.is_tail_stalled());
-        let turn = self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.advance(now_ms));
+        let turn =
+            self.tail_state.stall.as_mut().and_then(|stuck| stuck.substitution.poll_peer_to_request(now_ms));
         if !self.must_query_full_segments() {
             return Vec::new();
         }

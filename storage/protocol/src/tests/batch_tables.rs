@@ -22,7 +22,7 @@ fn a_batch_round_trips() {
     let parsed = RecordBatch::parse(batch.bytes().clone()).expect("a batch");
     assert_eq!(parsed, batch);
     let summary = parsed.summary();
-    assert_eq!((summary.prev_pg_lsn(), summary.first(), summary.last()), (lsn(4), lsn(7), lsn(20)));
+    assert_eq!((summary.prev_pg_lsn(), summary.first_lsn(), summary.last_lsn()), (lsn(4), lsn(7), lsn(20)));
     assert_eq!((summary.record_count(), summary.cpls()), (5, &[lsn(8), lsn(20)][..]));
     let runs: Vec<(u64, u64, u64)> =
         summary.runs().iter().map(|r| (r.prev_volume_lsn.get(), r.first.get(), r.last.get())).collect();
@@ -62,7 +62,7 @@ fn invalid_batches_are_rejected() {
     let cut = consecutive_batch(0, 1, 3).bytes().clone();
     for len in 1..cut.len() {
         let parsed = RecordBatch::parse(cut.slice(0..len));
-        let is_shorter_batch = parsed.as_ref().is_ok_and(|b| b.summary().last() < lsn(3));
+        let is_shorter_batch = parsed.as_ref().is_ok_and(|b| b.summary().last_lsn() < lsn(3));
         assert!(is_shorter_batch || matches!(parsed, Err(BatchError::Record(_))), "cut at {len}");
     }
 }

@@ -95,8 +95,8 @@ fn describe(action: CatchUpAction, shard: &Shard) -> String {
         }
         CatchUpAction::Send(to, Message::ImageRequest(ask)) => format!("pages@{to} from {}", ask.first_page),
         CatchUpAction::RequestFromLocalPeer(ask) => format!("neighbour {} above {}", ask.to.segment, ask.scl),
-        CatchUpAction::ServePages { request, .. } => {
-            format!("serve {} at {}", request.first_page, request.read_point)
+        CatchUpAction::ServePages { response, .. } => {
+            format!("serve {} at {}", response.first_page, response.read_point)
         }
         CatchUpAction::DropReadAhead(_) => "drop".to_string(),
         CatchUpAction::PollSegment(_) => describe_outputs(&mut shard.segments.borrow_mut()[0]),
@@ -231,7 +231,7 @@ fn a_transfer_counts_once_its_commit_is_durable() {
 fn pages_requested_step(at: u64, first_page: u64) -> Step {
     Step::Event(CatchUpEvent::PagesRequested {
         to: OTHER_SENDER,
-        request: pages_message(3, at, first_page, None),
+        response: pages_message(3, at, first_page, None),
     })
 }
 

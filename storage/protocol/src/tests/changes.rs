@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, PageId, PgId};
 
-use super::world::{GROUPS, Node, Participant, SEGMENT_PAGES, World};
+use super::world::{GROUP_COUNT, Node, Participant, SEGMENT_PAGES, World};
 use crate::control::ControlState;
 use crate::geometry::{Member, Membership};
 use crate::ids::{NodeId, RequestId, SegmentId, VolumeId, Zone};
@@ -19,7 +19,7 @@ impl World {
         if mode < 3 {
             return;
         }
-        for group in 0..GROUPS {
+        for group in 0..GROUP_COUNT {
             let members: Vec<SegmentId> =
                 self.memberships[group].members().iter().map(|m| m.segment).collect();
             // Group 0 needs a write quorum of promises, the others a read quorum.
@@ -33,7 +33,7 @@ impl World {
             }
             let count = if mode >= 6 { most } else { self.rng.random_below(most + 1) };
             for segment in &order[..count] {
-                let pairs: Vec<_> = self.link_directions(Participant::Recovery(recovery), *segment).collect();
+                let pairs: Vec<_> = self.links_both_ways(Participant::Recovery(recovery), *segment).collect();
                 self.blocked_links.extend(pairs);
             }
             self.hide_recovery_from_writer(&order[count..]);
@@ -46,7 +46,7 @@ impl World {
         let mode = self.rng.random_below(4);
         let Some(writer) = self.writers.len().checked_sub(1).filter(|_| mode > 0) else { return };
         for segment in reached {
-            let pairs: Vec<_> = self.link_directions(Participant::Writer(writer), *segment).collect();
+            let pairs: Vec<_> = self.links_both_ways(Participant::Writer(writer), *segment).collect();
             // The first of a pair is the direction to the segment.
             self.blocked_links.extend(pairs.into_iter().take(if mode == 1 { 2 } else { 1 }));
         }
@@ -56,7 +56,7 @@ impl World {
         self.nodes.iter().any(|n| n.address.segment == segment && n.is_slow)
     }
 
-    fn link_directions(
+    fn links_both_ways(
         &self,
         party: Participant,
         segment: SegmentId,
@@ -110,7 +110,7 @@ impl World {
 
     /// Advances a group's replacement by one step, or starts one.
     pub(crate) fn change_membership(&mut self) {
-        let group = self.rng.random_below(GROUPS);
+        let group = self.rng.random_below(GROUP_COUNT);
         let pg = PgId::new(group as u32);
         let Some(writer) = self.current_writer() else { return };
         let known = Arc::clone(&self.memberships[group]);
@@ -222,7 +222,7 @@ impl World {
         self.checkpoint(at);
         let disk = &mut self.nodes[at].disk;
         disk.coalesced_lsn = limit;
-        disk.log.retain(|(batch, _)| batch.as_ref().is_none_or(|b| b.summary().last() > limit));
+        disk.log.retain(|(batch, _)| batch.as_ref().is_none_or(|b| b.summary().last_lsn() > limit));
     }
 
     /// Sends page images to a peer in place of the records that it lacks, in two messages.

@@ -312,7 +312,7 @@ fn a_segment_survives_arbitrary_messages() {
                 imaged += 1;
             }
             core.retry_image_requests();
-            core.image_invitations();
+            core.take_donor_invitations();
         }
         linked += u32::from(core.scl() > Lsn::ZERO);
     }

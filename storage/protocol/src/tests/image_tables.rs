@@ -105,12 +105,12 @@ fn a_transfer_includes_every_page_that_is_not_coalesced() {
     assert_outputs(&mut core, "ask@2 5..0 at 40");
     core.on_message(OTHER_SENDER, offer_message(4, 9, 50));
     assert_outputs(&mut core, "");
-    assert_eq!((core.image_invitations().len(), core.retry_image_requests().len()), (0, 1));
+    assert_eq!((core.take_donor_invitations().len(), core.retry_image_requests().len()), (0, 1));
     assert_eq!(core.retry_image_requests(), [], "it is repeated only once");
     core.on_coalesced(lsn(7));
     core.on_message(OTHER_SENDER, offer_message(3, 5, 40));
     assert_outputs(&mut core, "stage anew 8192, ask@2 5..1 at 40");
-    assert_eq!(core.image_invitations().len(), 4);
+    assert_eq!(core.take_donor_invitations().len(), 4);
     core.on_message(WRITER, offer_message(4, 9, 50));
     assert_outputs(&mut core, "ask@1 5..51 at 40");
     core.on_message(WRITER, offer_message(4, 9, 50));
@@ -132,7 +132,7 @@ fn donors_share_the_pages_and_take_over_from_an_unresponsive_one() {
     core.on_message(OTHER_SENDER, images_message(0, Some(20)));
     core.on_images_staged();
     describe_outputs(&mut core);
-    assert_eq!((core.image_invitations().len(), core.image_invitations().len()), (4, 0));
+    assert_eq!((core.take_donor_invitations().len(), core.take_donor_invitations().len()), (4, 0));
     core.on_message(WRITER, of_helper(29, 0, Some(20)));
     assert_outputs(&mut core, "");
     core.on_message(WRITER, of_helper(35, 0, Some(20)));

@@ -291,7 +291,7 @@ fn fault_free_round(world: &mut World, writer: Option<usize>) {
 
 struct Outcome {
     acknowledged_records: usize,
-    decisions: usize,
+    recovery_decisions: usize,
     completed_recoveries: usize,
     served_reads: usize,
     membership_changes: usize,
@@ -315,7 +315,7 @@ fn run(seed: u64, bug: InjectedBug, per_node_checks: bool, steps: usize) -> Outc
     heal_all_faults(&mut world);
     Outcome {
         acknowledged_records: world.ground_truth.acknowledged_count(),
-        decisions: world.ground_truth.decision_count,
+        recovery_decisions: world.ground_truth.decision_count,
         completed_recoveries: world.writers.len(),
         served_reads: world.ground_truth.served_read_count,
         membership_changes: world.membership_change_count,
@@ -332,7 +332,7 @@ fn schedules_lose_nothing() {
     let first = std::env::var("REDOUBT_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(1);
     let mut total = Outcome {
         acknowledged_records: 0,
-        decisions: 0,
+        recovery_decisions: 0,
         completed_recoveries: 0,
         served_reads: 0,
         membership_changes: 0,
@@ -342,7 +342,7 @@ fn schedules_lose_nothing() {
         std::println!("seed {seed}");
         let outcome = run(seed, InjectedBug::None, true, 6_000);
         total.acknowledged_records += outcome.acknowledged_records;
-        total.decisions += outcome.decisions;
+        total.recovery_decisions += outcome.recovery_decisions;
         total.completed_recoveries += outcome.completed_recoveries;
         total.served_reads += outcome.served_reads;
         total.membership_changes += outcome.membership_changes;
@@ -351,7 +351,7 @@ fn schedules_lose_nothing() {
     std::println!(
         "{} records acknowledged, {} recoveries decided, {} volumes opened, {} reads served, {} membership steps, {} segments given images",
         total.acknowledged_records,
-        total.decisions,
+        total.recovery_decisions,
         total.completed_recoveries,
         total.served_reads,
         total.membership_changes,

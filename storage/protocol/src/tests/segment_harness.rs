@@ -66,7 +66,12 @@ pub(super) fn describe_outputs(core: &mut SegmentCore) -> String {
         let separator = if words.is_empty() { "" } else { ", " };
         let written = match output {
             SegmentOutput::PersistRecords { token, batch: Some(b), .. } => {
-                write!(words, "{separator}log {token}: {}..{}", b.summary().first(), b.summary().last())
+                write!(
+                    words,
+                    "{separator}log {token}: {}..{}",
+                    b.summary().first_lsn(),
+                    b.summary().last_lsn()
+                )
             }
             SegmentOutput::PersistRecords { token, batch: None, positions } => {
                 write!(words, "{separator}log {token}: VDL {}", positions.vdl)
@@ -74,11 +79,11 @@ pub(super) fn describe_outputs(core: &mut SegmentCore) -> String {
             SegmentOutput::PersistControl { token, .. } => write!(words, "{separator}control {token}"),
             SegmentOutput::DiscardRecords { token } => write!(words, "{separator}discard {token}"),
             SegmentOutput::HistoryInstalled { scl, .. } => write!(words, "{separator}history, SCL {scl}"),
-            SegmentOutput::ServePage { to, .. } => write!(words, "{separator}page@{to}"),
-            SegmentOutput::ServeRecords { to, after_lsn, upto_lsn, .. } => {
+            SegmentOutput::ServePage { reply_to, .. } => write!(words, "{separator}page@{reply_to}"),
+            SegmentOutput::ServeRecords { reply_to: to, after_lsn, upto_lsn, .. } => {
                 write!(words, "{separator}records@{to} {after_lsn}..{upto_lsn}")
             }
-            SegmentOutput::ServeImages { to, response } => {
+            SegmentOutput::ServeImages { reply_to: to, response } => {
                 let Images { read_point, pg_tail, changed_after, first_page, .. } = response;
                 write!(
                     words,

@@ -444,7 +444,7 @@ fn a_restart_recovers_all_durable_records() {
         let point = if rng.percent_chance(50) { core.restore_point() } else { RestorePoint::default() };
         let mut again = SegmentCore::restore(core.control_state().clone(), point);
         for (batch, positions) in &log {
-            let batch = batch.as_ref().filter(|b| b.summary().last() > point.complete_lsn);
+            let batch = batch.as_ref().filter(|b| b.summary().last_lsn() > point.complete_lsn);
             again.restore_batch(batch, *positions).expect("a sound log");
         }
         assert_eq!(again.status(REQUEST), core.status(REQUEST));

@@ -24,7 +24,7 @@ use crate::segment::{LogPositions, RecordRequester, RestorePoint, SegmentCore, S
 use crate::volume_recovery::{RecoveryCore, RecoveryState};
 use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, WriterCore, WriterEvent, WriterStart};
 
-pub(crate) const GROUPS: usize = 2;
+pub(crate) const GROUP_COUNT: usize = 2;
 pub(crate) const SEGMENT_PAGES: u64 = 16;
 /// The LSN allocation limit. It is small, so that writers reach it.
 pub(crate) const ALLOCATION_LIMIT: u64 = 120;
@@ -139,7 +139,7 @@ pub(crate) struct World {
     /// The number of membership change steps started.
     pub(crate) membership_change_count: usize,
     /// For each group, the replacement in progress and its writer's epoch.
-    pub(crate) replacements: [Option<(VolumeEpoch, ReplacementCore)>; GROUPS],
+    pub(crate) replacements: [Option<(VolumeEpoch, ReplacementCore)>; GROUP_COUNT],
     /// How often a segment received page images instead of records.
     pub(crate) page_transfers: usize,
     /// The percentage of mini-transactions that change only the last group.
@@ -149,7 +149,8 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(seed: u64, injected_bug: InjectedBug, per_node_checks: bool) -> World {
-        let memberships: Vec<Arc<Membership>> = (0..GROUPS).map(|g| six_members(1 + 6 * g as u64)).collect();
+        let memberships: Vec<Arc<Membership>> =
+            (0..GROUP_COUNT).map(|g| six_members(1 + 6 * g as u64)).collect();
         let epoch = VolumeEpoch::new(1);
         let history = Arc::new(TruncationHistory::new(epoch));
         let mut world = World {
@@ -300,12 +301,12 @@ impl World {
                     self.nodes[at].control_writes.push_back((token, control));
                 }
                 SegmentOutput::DiscardRecords { .. } | SegmentOutput::HistoryInstalled { .. } => {}
-                SegmentOutput::ServePage { to: _, read } => {
+                SegmentOutput::ServePage { reply_to: _, read } => {
                     self.ground_truth.check_served_read(&self.nodes[at], &read)
                 }
                 SegmentOutput::ServeRecords { .. } => self.nodes[at].requests_to_serve.push_back(output),
-                SegmentOutput::ServeImages { to, response } => {
-                    self.send_images(at, Participant::from_sender_handle(to), response)
+                SegmentOutput::ServeImages { reply_to, response } => {
+                    self.send_images(at, Participant::from_sender_handle(reply_to), response)
                 }
                 SegmentOutput::StageImages { .. } => {
                     self.nodes[at].core.iter_mut().for_each(SegmentCore::on_images_staged);
@@ -352,9 +353,9 @@ impl World {
     /// Makes a writer append a random mini-transaction, if it has capacity.
     pub(crate) fn append(&mut self, at: usize) {
         let count = 1 + self.rng.random_below(4);
-        let lowest = if self.rng.percent_chance(self.last_group_percent) { GROUPS - 1 } else { 0 };
+        let lowest = if self.rng.percent_chance(self.last_group_percent) { GROUP_COUNT - 1 } else { 0 };
         let first_page = lowest * SEGMENT_PAGES as usize;
-        let page_count = GROUPS * SEGMENT_PAGES as usize - first_page;
+        let page_count = GROUP_COUNT * SEGMENT_PAGES as usize - first_page;
         let pages: Vec<PageId> = (0..count)
             .map(|_| PageId::new((first_page + self.rng.random_below(page_count)) as u64))
             .collect();
@@ -372,7 +373,7 @@ impl World {
             pages.iter().map(|page| NewRecord { page: *page, prev_page_lsn: Lsn::ZERO, ops: ops.as_bytes() });
         let mut numbers = Vec::new();
         let mtr = core.append(budget, records, |_, lsn| numbers.push(lsn));
-        assert_eq!((numbers[0], numbers[count - 1]), (mtr.first, mtr.cpl));
+        assert_eq!((numbers[0], numbers[count - 1]), (mtr.first_lsn, mtr.cpl));
         let epoch = core.volume_epoch();
         let geometry = VolumeGeometry::new(SEGMENT_PAGES).expect("a geometry");
         let records = numbers.iter().zip(pages).map(|(lsn, page)| (*lsn, geometry.pg_of(*page)));
@@ -437,7 +438,7 @@ impl World {
 
     /// Reads the records for an accepted request from the node's log, and sends them.
     pub(crate) fn serve_requests(&mut self, at: usize) {
-        let Some(SegmentOutput::ServeRecords { to, requester, epochs, after_lsn, upto_lsn, .. }) =
+        let Some(SegmentOutput::ServeRecords { reply_to, requester, epochs, after_lsn, upto_lsn, .. }) =
             self.nodes[at].requests_to_serve.pop_front()
         else {
             return;
@@ -446,7 +447,7 @@ impl World {
         let mut after = after_lsn;
         for _ in 0..16 {
             let batch = first_batch_in_range(&disk, after, upto_lsn);
-            let last = batch.as_ref().map(|b| b.summary().last());
+            let last = batch.as_ref().map(|b| b.summary().last_lsn());
             let message = match (requester, batch) {
                 (RecordRequester::Recovery(request), None) if after < disk.coalesced_lsn => {
                     let reason = RejectReason::RecordsGarbageCollected { collected_lsn: disk.coalesced_lsn };
@@ -461,12 +462,12 @@ impl World {
                 (RecordRequester::Peer(peer), None) => {
                     let is_collected = after < disk.coalesced_lsn;
                     if is_collected {
-                        self.with_node(at, |core| core.offer_images(to, peer, epochs, after));
+                        self.with_node(at, |core| core.offer_images(reply_to, peer, epochs, after));
                     }
                     return;
                 }
             };
-            self.send(Participant::Segment(at), Participant::from_sender_handle(to), message);
+            self.send(Participant::Segment(at), Participant::from_sender_handle(reply_to), message);
             match (requester, last) {
                 (RecordRequester::Peer(_), Some(last)) if last < upto_lsn => after = last,
                 _ => return,
@@ -534,7 +535,7 @@ impl World {
         let mut core = SegmentCore::restore(control, checkpoint);
         core.inject_bug(self.injected_bug);
         for (batch, positions) in &node.disk.log {
-            let needed = batch.as_ref().filter(|b| b.summary().last() > checkpoint.complete_lsn);
+            let needed = batch.as_ref().filter(|b| b.summary().last_lsn() > checkpoint.complete_lsn);
             core.restore_batch(needed, *positions).expect("the log is sound");
         }
         node.core = Some(core);
@@ -558,7 +559,7 @@ fn first_batch_in_range(disk: &Disk, after: Lsn, upto: Lsn) -> Option<RecordBatc
     let history = &disk.control.history;
     disk.log.iter().filter_map(|(batch, _)| batch.as_ref()).find_map(|batch| {
         let part = batch.slice(after, upto).filter(|p| p.summary().prev_pg_lsn() == after)?;
-        match history.first_truncated_lsn(part.summary().first(), part.summary().last()) {
+        match history.first_truncated_lsn(part.summary().first_lsn(), part.summary().last_lsn()) {
             None => Some(part),
             Some(voided) => part.slice(Lsn::ZERO, voided.checked_sub(1)?),
         }

@@ -81,7 +81,7 @@ fn append(core: &mut WriterCore, pages: &[u64]) -> (u64, u64) {
         ops: ops.as_bytes(),
     });
     let mtr = core.append(budget.expect("there is room"), records, |_, _| {});
-    (mtr.first.get(), mtr.cpl.get())
+    (mtr.first_lsn.get(), mtr.cpl.get())
 }
 
 fn ack(core: &mut WriterCore, segment: u64, scl: u64) -> WriterEvent {
@@ -108,7 +108,7 @@ fn sent_appends(core: &mut WriterCore, segment: u64) -> Vec<Append> {
 /// The first and last LSN of each batch that is sent to the segment.
 fn sent_ranges(core: &mut WriterCore, segment: u64) -> Vec<(u64, u64)> {
     let batches = sent_appends(core, segment).into_iter().filter_map(|a| a.batch);
-    batches.map(|b| (b.summary().first().get(), b.summary().last().get())).collect()
+    batches.map(|b| (b.summary().first_lsn().get(), b.summary().last_lsn().get())).collect()
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn invalid_acknowledgements_are_not_counted() {
     let ack = AppendAck { from: stranger, volume_epoch: EPOCH, scl: lsn(51) };
     assert_eq!(core.on_ack(&ack), WriterEvent::Nothing);
     let newer = AppendAck { from, volume_epoch: VolumeEpoch::new(4), scl: lsn(51) };
-    assert_eq!(core.on_ack(&newer), WriterEvent::Fenced { by: VolumeEpoch::new(4) });
+    assert_eq!(core.on_ack(&newer), WriterEvent::Fenced { newer_epoch: VolumeEpoch::new(4) });
     ack_from_segments(&mut core, 1..=6, 51);
     assert_eq!(core.vdl(), lsn(9), "a fenced writer acknowledges nothing more");
     assert!(core.poll_send(from).is_none());
@@ -331,7 +331,7 @@ fn rejections_are_handled() {
     let table = [
         (
             RejectReason::Fenced { current: VolumeEpoch::new(4) },
-            WriterEvent::Fenced { by: VolumeEpoch::new(4) },
+            WriterEvent::Fenced { newer_epoch: VolumeEpoch::new(4) },
             false,
         ),
         (RejectReason::Fenced { current: EPOCH }, WriterEvent::Nothing, true),

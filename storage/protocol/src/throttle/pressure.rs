@@ -9,11 +9,11 @@ const MAX_PERMILLE: u64 = 1000;
 /// The range of a node's log usage over which writers are increasingly slowed down. Usage is in thousandths: 0 at the
 /// log size that triggers coalescing into page images, and 1000 when the log is full.
 const LOG_USAGE_PERMILLE_RANGE: Range<u64> = 750..950;
-const LOG_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect("not zero");
+const LOG_PRESSURE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect("not zero");
 /// The range of a reader's lag over which writers are increasingly slowed down. The range is lowered if the reader
 /// would otherwise be evicted for its lag first.
 const READER_LAG_BYTES_RANGE: Range<u64> = (4 << 20)..(36 << 20);
-const READER_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not zero");
+const READER_PRESSURE_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not zero");
 
 /// A limit on the write rate, caused by a lagging reader, archive or node.
 ///
@@ -40,7 +40,7 @@ impl Pressure {
             ThrottleCause::Coalescing,
             fill_permille.into(),
             LOG_USAGE_PERMILLE_RANGE,
-            LOG_MIN_BYTES_PER_S,
+            LOG_PRESSURE_MIN_BYTES_PER_S,
         )
     }
 
@@ -49,7 +49,7 @@ impl Pressure {
     pub fn from_reader_lag(lag_bytes: u64, max_lag_bytes: u64) -> Option<Self> {
         let end = READER_LAG_BYTES_RANGE.end.min(max_lag_bytes / 2);
         let range = READER_LAG_BYTES_RANGE.start.min(end / 2)..end;
-        Self::new(ThrottleCause::Reader, lag_bytes, range, READER_MIN_BYTES_PER_S)
+        Self::new(ThrottleCause::Reader, lag_bytes, range, READER_PRESSURE_MIN_BYTES_PER_S)
     }
 
     /// The write rate limit caused by a lagging archive, if any. It starts when half of the archiver's buffers are in

@@ -8,7 +8,7 @@ use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
 use crate::survey::{LayoutSurveyCore, StoredLayout};
 
 /// The number of ticks that a layout survey with a tentative result waits for the remaining nodes.
-const STRAGGLER_TICKS: usize = 2;
+const STRAGGLER_WAIT_TICKS: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct Verification {
@@ -51,7 +51,7 @@ impl RecoveryCore {
 
     /// The segment lookups to send to nodes, in addition to the messages from [`RecoveryCore::poll_output`].
     pub fn poll_lookups(&mut self) -> Vec<SegmentLookup> {
-        self.survey().map(LayoutSurveyCore::poll_lookups).unwrap_or_default()
+        self.layout_survey().map(LayoutSurveyCore::poll_lookups).unwrap_or_default()
     }
 
     /// Whether the recovery has verified that the volume has no groups other than those that it started with.
@@ -69,7 +69,7 @@ impl RecoveryCore {
             && !self.bugs.has(InjectedBug::RecoveriesShareEpoch)
     }
 
-    pub(super) fn survey(&mut self) -> Option<&mut LayoutSurveyCore> {
+    pub(super) fn layout_survey(&mut self) -> Option<&mut LayoutSurveyCore> {
         self.verification.as_mut()?.survey.as_mut().map(|(survey, _)| survey)
     }
 
@@ -82,15 +82,15 @@ impl RecoveryCore {
     }
 
     pub(super) fn on_lookup_reply(&mut self, held: &SegmentLookupReply) {
-        if let Some(survey) = self.survey() {
+        if let Some(survey) = self.layout_survey() {
             survey.on_lookup_reply(held.clone());
-            self.check_groups();
+            self.check_for_unknown_groups();
         }
     }
 
     /// Queries the nodes for groups beyond the last known one. The query starts once a read quorum of group 0 is sealed
     /// (rejects older epochs), because after that no earlier writer can finish adding a group.
-    pub(super) fn check_groups(&mut self) {
+    pub(super) fn check_for_unknown_groups(&mut self) {
         let is_running = matches!(self.state, RecoveryState::Sealing | RecoveryState::Copying);
         if self.has_all_groups() || !is_running || !self.groups[0].has_read_quorum(self.bugs, |_| true) {
             return;
@@ -103,7 +103,7 @@ impl RecoveryCore {
             let stored = StoredLayout { groups: own().map(Some).collect(), ..check.stored_layout.clone() };
             (LayoutSurveyCore::from_last_group(request, &check.nodes, stored, self.bugs), self.tick_count)
         });
-        match survey.confirms_stored_groups(self.tick_count >= *begun + STRAGGLER_TICKS) {
+        match survey.is_stored_last_group_confirmed(self.tick_count >= *begun + STRAGGLER_WAIT_TICKS) {
             None => {}
             Some(false) => self.state = RecoveryState::Undecidable(DecisionError::LayoutChanged),
             Some(true) => {

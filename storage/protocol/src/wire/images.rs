@@ -13,7 +13,7 @@ pub(super) fn write_page_images(w: &mut Encoder<'_>, images: &PageImages) -> Opt
         PageImages::StoredForm(pages) => pages,
         PageImages::FullImages(bytes) => return Some(bytes.clone()),
     };
-    w.count(pages.len());
+    w.list_len(pages.len());
     for page in pages {
         w.u64(page.page.get());
         w.lsn(page.lsn);
@@ -37,7 +37,7 @@ pub(super) fn read_full_images(r: &mut Decoder<'_>, body: &SharedBytes) -> Resul
 }
 
 pub(super) fn read_stored_pages(r: &mut Decoder<'_>, body: &SharedBytes) -> Result<PageImages, DecodeError> {
-    let count = r.count("stored pages", MIN_STORED_PAGE_BYTES)?;
+    let count = r.list_len("stored pages", MIN_STORED_PAGE_BYTES)?;
     if count > MAX_STORED_PAGES {
         return Err(DecodeError::OutOfRange { field: "stored pages", value: count as u64 });
     }

@@ -181,7 +181,7 @@ impl Group {
     fn is_link_send_due(&self, link: &SegmentLink, pace: SendPacing, bugs: BugInjection) -> bool {
         let is_behind = link.next_batch_seq.max(self.first_batch_seq) < self.end_batch_seq();
         match pace {
-            _ if bugs.has(InjectedBug::TrailingSegmentsSkipped)
+            _ if bugs.has(InjectedBug::SlowerSegmentsSkipped)
                 && link.is_ready()
                 && !link.is_in_fastest_quorum
                 && self.do_fastest_form_quorum() =>
@@ -270,7 +270,7 @@ impl Group {
                 usize::try_from(link.next_batch_seq - self.first_batch_seq).expect("batches fit in memory");
             let batch = self.retained_batches.get(index)?;
             link.next_batch_seq += 1;
-            if batch.summary().last() > link.scl {
+            if batch.summary().last_lsn() > link.scl {
                 return Some(batch.clone());
             }
         }
@@ -366,14 +366,14 @@ impl Group {
 
     /// Recomputes PGCL. Returns whether it advanced.
     #[inline]
-    pub(super) fn raise_pgcl(&mut self, bugs: BugInjection) -> bool {
+    pub(super) fn try_advance_pgcl(&mut self, bugs: BugInjection) -> bool {
         // Of a batch's acknowledgements, only the one that completes a quorum can advance PGCL.
         let ahead = self.segment_links.iter().filter(|link| link.scl > self.pgcl).count();
         (ahead >= self.membership.write_quorum().min_segments() || bugs.has(InjectedBug::AckAtReadQuorum))
-            && self.evaluate_quorums(bugs)
+            && self.recompute_pgcl(bugs)
     }
 
-    fn evaluate_quorums(&mut self, bugs: BugInjection) -> bool {
+    fn recompute_pgcl(&mut self, bugs: BugInjection) -> bool {
         let links = &self.segment_links;
         let scl = |s: SegmentId| links.iter().find(|l| l.segment == s).map_or(Lsn::ZERO, |l| l.scl);
         let mut reached = self.membership.write_quorum().quorum_lsn(scl);
@@ -388,12 +388,12 @@ impl Group {
             return false;
         }
         if bugs.has(InjectedBug::FirstAckCoversAllBatches) {
-            reached = self.retained_batches.back().map_or(reached, |batch| batch.summary().last());
+            reached = self.retained_batches.back().map_or(reached, |batch| batch.summary().last_lsn());
         }
         self.pgcl = reached;
         self.segment_links.iter_mut().for_each(|l| l.is_in_fastest_quorum = l.scl >= reached);
         while let Some(batch) = self.retained_batches.get(self.acked_batch_count) {
-            if batch.summary().last() > reached {
+            if batch.summary().last_lsn() > reached {
                 break;
             }
             self.acked_batch_bytes += batch.bytes().len() as u64;
@@ -408,7 +408,7 @@ impl Group {
     pub(super) fn drop_acked_batches(&mut self, max_bytes: u64) {
         while self.acked_batch_count > 0 {
             let Some(batch) = self.retained_batches.front() else { break };
-            let (seq, last) = (self.first_batch_seq, batch.summary().last());
+            let (seq, last) = (self.first_batch_seq, batch.summary().last_lsn());
             let awaited =
                 |l: &SegmentLink| l.state != LinkState::Down && l.next_batch_seq <= seq && l.scl < last;
             if self.acked_batch_bytes <= max_bytes && self.segment_links.iter().any(awaited) {

@@ -31,7 +31,7 @@ impl WriterCore {
 
     /// Sends the current VDL to a group even if the group is idle. If the group later loses its quorum, `redoubt
     /// salvage` needs that VDL as its only evidence that the surviving segments lack no records.
-    pub fn refresh_positions(&mut self, pg: PgId) {
+    pub fn resend_vdl(&mut self, pg: PgId) {
         let vdl = self.vdl;
         self.activate_group(pg).into_iter().for_each(|group| group.refresh_positions(vdl));
     }

@@ -38,14 +38,14 @@ impl WriterCore {
         };
         while segment_mask != 0 {
             let context = link::SendContext {
-                request: RequestId::new(self.next_request),
+                request: RequestId::new(self.next_request_id),
                 volume_epoch: self.volume_epoch,
                 history: &self.history,
                 vdl: self.vdl,
                 read_floor: self.read_floor,
             };
             group.send_next(segment_mask.trailing_zeros() as usize, &context, &mut send);
-            self.next_request += 1;
+            self.next_request_id += 1;
             segment_mask &= segment_mask - 1;
         }
         group.drop_acked_batches(self.max_straggler_bytes);

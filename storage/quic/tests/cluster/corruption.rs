@@ -9,7 +9,7 @@ use redoubt_protocol::NodeId;
 
 use crate::model::Model;
 use crate::nodes::{Nodes, all_node_ids, eventually};
-use crate::wiped::{is_caught_up, segment_ids_on_node, write};
+use crate::wiped::{is_caught_up, segment_ids_on_node, write_rounds};
 
 const DAMAGED_NODE: NodeId = NodeId::new(3);
 
@@ -120,7 +120,7 @@ fn lost_page_store_is_replaced_once_its_node_is_not_needed_for_quorum() {
     let mut nodes = start();
     let (volume, mut model) = (nodes.create_volume(), Model::default());
     write_until_recycled(&mut model, &volume, &nodes, 2);
-    write(&mut model, &volume, 0..10);
+    write_rounds(&mut model, &volume, 0..10);
     let (before, away) = (segment_ids_on_node(&volume, DAMAGED_NODE), [5, 6].map(NodeId::new));
     away.into_iter().chain([DAMAGED_NODE]).for_each(|node| nodes.kill(node));
     let storage = nodes.storages[&DAMAGED_NODE].clone();
@@ -133,16 +133,16 @@ fn lost_page_store_is_replaced_once_its_node_is_not_needed_for_quorum() {
     // Keep the node as one of the last four running nodes, for long enough that it checks its peers many times.
     let (begun, mut last) = (std::time::Instant::now(), volume.vdl());
     while begun.elapsed().as_secs() < 2 {
-        last = write(&mut model, &volume, 0..1);
+        last = write_rounds(&mut model, &volume, 0..1);
         eventually("records are durable", || volume.status().vdl >= last);
     }
-    assert_eq!(nodes.shard(DAMAGED_NODE).counters().stores_lost, 1);
+    assert_eq!(nodes.shard(DAMAGED_NODE).counters().unreadable_stores, 1);
     away.into_iter().for_each(|node| nodes.restart(node));
     eventually("its segments are replaced", || {
         segment_ids_on_node(&volume, DAMAGED_NODE).iter().all(|name| !before.contains(name))
             && is_caught_up(&volume, DAMAGED_NODE, last)
     });
-    assert_eq!(nodes.shard(DAMAGED_NODE).counters().stores_lost, 0);
+    assert_eq!(nodes.shard(DAMAGED_NODE).counters().unreadable_stores, 0);
     all_node_ids().into_iter().filter(|node| *node != DAMAGED_NODE).for_each(|node| nodes.kill(node));
     model.check_all(&volume, last);
 }

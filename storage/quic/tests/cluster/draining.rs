@@ -9,7 +9,7 @@ use redoubt_protocol::{NodeId, Zone};
 
 use crate::model::Model;
 use crate::nodes::{Nodes, SPARE_NODE, eventually};
-use crate::wiped::write;
+use crate::wiped::write_rounds;
 
 #[test]
 fn segments_return_to_a_node_that_they_have_left() {
@@ -45,7 +45,7 @@ fn a_zone_may_be_lost_as_soon_as_a_dead_node_is_drained() {
     let (mut nodes, mut model, dead) = (Nodes::start(), Model::default(), NodeId::new(2));
     nodes.start_empty(SPARE_NODE);
     let volume = nodes.create_volume();
-    volume.wait_durable_blocking(write(&mut model, &volume, 0..40)).expect("durable");
+    volume.wait_durable_blocking(write_rounds(&mut model, &volume, 0..40)).expect("durable");
     nodes.kill(dead);
     Placement::add_node(&*nodes.metadata, SPARE_NODE, Zone::new(0)).expect("added");
     Placement::drain_node(&*nodes.metadata, dead).expect("drained");
@@ -54,6 +54,6 @@ fn a_zone_may_be_lost_as_soon_as_a_dead_node_is_drained() {
         !Placement::read(&*nodes.metadata).expect("read").segment_counts.contains_key(&dead)
     });
     [5, 6].into_iter().for_each(|node| nodes.kill(NodeId::new(node)));
-    let last = write(&mut model, &volume, 40..80);
+    let last = write_rounds(&mut model, &volume, 40..80);
     eventually("records are durable", || volume.status().vdl >= last);
 }

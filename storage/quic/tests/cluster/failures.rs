@@ -11,7 +11,7 @@ fn pages_for_round(round: u64) -> [PageId; 2] {
     [PageId::new(round % 7), PageId::new(20 + round % 3)]
 }
 
-fn write(model: &mut Model, volume: &redoubt_client::Volume, rounds: std::ops::Range<u64>) -> Lsn {
+fn write_rounds(model: &mut Model, volume: &redoubt_client::Volume, rounds: std::ops::Range<u64>) -> Lsn {
     rounds
         .map(|round| model.append_text(volume, &pages_for_round(round), format!("round {round}").as_bytes()))
         .last()
@@ -23,7 +23,7 @@ fn what_was_written_is_read_back_and_survives_another_writer() {
     let nodes = Nodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
-    let last = write(&mut model, &volume, 0..200);
+    let last = write_rounds(&mut model, &volume, 0..200);
     volume.wait_durable_blocking(last).expect("durable");
     model.check_all(&volume, last);
     let second = nodes.open_volume();
@@ -35,7 +35,7 @@ fn what_was_written_is_read_back_and_survives_another_writer() {
     });
     let doubt = volume.wait_durable_blocking(last.next());
     assert!(matches!(doubt, Err(VolumeError::Fenced { .. })), "{doubt:?}");
-    let next = write(&mut model, &second, 200..210);
+    let next = write_rounds(&mut model, &second, 200..210);
     second.wait_durable_blocking(next).expect("durable");
     model.check_all(&second, next);
 }
@@ -45,15 +45,15 @@ fn losing_a_zone_is_tolerated_and_a_third_node_stops_only_writes() {
     let mut nodes = Nodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
-    let last = write(&mut model, &volume, 0..50);
+    let last = write_rounds(&mut model, &volume, 0..50);
     volume.wait_durable_blocking(last).expect("durable");
     nodes.kill(NodeId::new(3));
     nodes.kill(NodeId::new(4));
-    let last = write(&mut model, &volume, 50..100);
+    let last = write_rounds(&mut model, &volume, 50..100);
     volume.wait_durable_blocking(last).expect("four of six are enough");
     model.check_all(&volume, last);
     nodes.kill(NodeId::new(5));
-    let waiting = write(&mut model, &volume, 100..110);
+    let waiting = write_rounds(&mut model, &volume, 100..110);
     eventually("three have it", || {
         let status = volume.status();
         let has_it = |group: &redoubt_client::GroupStatus| {
@@ -82,7 +82,7 @@ fn a_volume_opens_while_a_zone_is_gone() {
     let mut nodes = Nodes::start();
     let mut model = Model::default();
     let volume = nodes.create_volume();
-    let last = write(&mut model, &volume, 0..20);
+    let last = write_rounds(&mut model, &volume, 0..20);
     volume.wait_durable_blocking(last).expect("durable");
     drop(volume);
     nodes.kill(NodeId::new(1));
@@ -90,6 +90,6 @@ fn a_volume_opens_while_a_zone_is_gone() {
     let volume = nodes.open_volume();
     assert_eq!(volume.vdl(), last);
     model.check_all(&volume, last);
-    let last = write(&mut model, &volume, 20..40);
+    let last = write_rounds(&mut model, &volume, 20..40);
     volume.wait_durable_blocking(last).expect("durable");
 }

@@ -38,7 +38,7 @@ fn wait_until(what: &str, condition: impl Fn() -> bool) {
     }
 }
 
-fn commit(model: &mut Model, volume: &Volume, groups: impl Iterator<Item = u64>) {
+fn commit_to_groups(model: &mut Model, volume: &Volume, groups: impl Iterator<Item = u64>) {
     let last = groups.map(|pg| model.append_text(volume, &[PageId::new(pg * SEGMENT_PAGES)], b"row")).max();
     volume.wait_durable_blocking(last.expect("some")).expect("durable");
     volume.set_read_floor(volume.vdl());
@@ -49,7 +49,7 @@ fn fail_over(nodes: &Nodes, model: &mut Model) -> Volume {
     Volume::verify_layout(&[], &*nodes.metadata, &*transport, &receiver).expect("surveyed");
     let volume =
         Volume::open(WriterOptions::default(), nodes.metadata.clone(), transport, &receiver).expect("opened");
-    commit(model, &volume, 0..1);
+    commit_to_groups(model, &volume, 0..1);
     volume
 }
 
@@ -61,7 +61,7 @@ fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     nodes.has_tail_segments = true;
     let (first, mut model) = (nodes.create_volume(), Model::default());
     run_measured_step("2,000 commits, one group", || {
-        (0..2000).for_each(|_| commit(&mut model, &first, 0..1))
+        (0..2000).for_each(|_| commit_to_groups(&mut model, &first, 0..1))
     });
     run_measured_step("growth", || {
         first.reserve_pages(PageId::new(groups * SEGMENT_PAGES - 1)).expect("grown")
@@ -77,11 +77,11 @@ fn a_volume_of_many_groups_fails_over_and_is_repaired() {
     let share = even.filter(|segment| segment.is_full && segment.node.get() == 1).count() as u64;
     assert!((groups / 6..=groups / 3).contains(&share), "one of two shards would have {share} full segments");
     run_measured_step("a change in every group, until all are idle", || {
-        commit(&mut model, &first, 0..groups);
+        commit_to_groups(&mut model, &first, 0..groups);
         wait_until("groups are quiescent", || first.status().active_group_count < 10);
     });
     run_measured_step("2,000 commits, all groups", || {
-        (0..2000).for_each(|_| commit(&mut model, &first, 0..1))
+        (0..2000).for_each(|_| commit_to_groups(&mut model, &first, 0..1))
     });
 
     let second = run_measured_step("failover", || fail_over(&nodes, &mut model));

@@ -63,14 +63,14 @@ fn node_ids_with_spare() -> Vec<NodeId> {
 /// Pages in each segment of the volume.
 pub const SEGMENT_PAGES: u64 = 16;
 
-fn options() -> ShardOptions {
+fn default_shard_options() -> ShardOptions {
     ShardOptions { log_bytes: 64 << 20, chunk_bytes: 1 << 20, ..ShardOptions::default() }
 }
 
 impl Nodes {
     /// Starts six new nodes.
     pub fn start() -> Self {
-        Self::start_with_options(options())
+        Self::start_with_options(default_shard_options())
     }
 
     /// Starts six new nodes with the given options, such as another log size.
@@ -116,7 +116,7 @@ impl Nodes {
         let plan = ShardsConfig {
             nodes: vec![node],
             executor_count: self.shard_count,
-            is_pinned: false,
+            pins_threads_to_cores: false,
             options: self.options,
         };
         let connect = |shard| Ok(server.add_shard(shard).expect("a socket"));

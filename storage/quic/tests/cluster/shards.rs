@@ -10,7 +10,7 @@ use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES, all_node_ids, eventually};
 
 /// Repeatedly changes one page in each of `groups` groups.
-fn write(model: &mut Model, volume: &Volume, groups: u64) -> Lsn {
+fn write_to_groups(model: &mut Model, volume: &Volume, groups: u64) -> Lsn {
     let pages: Vec<PageId> = (0..groups).map(|group| PageId::new(group * SEGMENT_PAGES)).collect();
     let last = (0..20_u8).map(|round| model.append_text(volume, &pages, &[round; 40])).last().expect("some");
     volume.wait_durable_blocking(last).expect("durable");
@@ -35,11 +35,11 @@ fn segments_stay_in_their_shards_whatever_the_count() {
         nodes.shard_count = shards;
         for node in all_node_ids() {
             nodes.kill(node);
-            write(&mut model, &volume, groups_before);
+            write_to_groups(&mut model, &volume, groups_before);
             nodes.restart(node);
             wait_until_segments_are_complete(&volume);
         }
-        let last = write(&mut model, &volume, expect.concat().len() as u64);
+        let last = write_to_groups(&mut model, &volume, expect.concat().len() as u64);
         model.check_all(&volume, last);
         wait_until_segments_are_complete(&volume);
         eventually("the groups are where they belong", || {
@@ -63,7 +63,7 @@ fn node_rejects_connections_meant_for_an_earlier_incarnation() {
     drop(nodes.create_volume());
     nodes.addresses.set(node, NodeAddress { incarnation: !real.incarnation, ..real.clone() });
     let volume = nodes.open_volume();
-    (0..200).for_each(|_| _ = write(&mut model, &volume, 1));
+    (0..200).for_each(|_| _ = write_to_groups(&mut model, &volume, 1));
     assert_eq!(nodes.shard(node).counters().writer_record_bytes, 0);
     nodes.addresses.set(node, real);
     wait_until_segments_are_complete(&volume);

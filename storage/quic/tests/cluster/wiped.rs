@@ -21,7 +21,7 @@ pub fn small_log_options() -> ShardOptions {
 }
 
 /// Changes pages of several groups.
-pub fn write(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -> Lsn {
+pub fn write_rounds(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -> Lsn {
     let put = |round: u64| {
         let page = |group: u64| PageId::new(group * SEGMENT_PAGES + round % 11);
         model.append_text(volume, &[page(0), page(1), page(2)], format!("round {round}").as_bytes())
@@ -71,7 +71,7 @@ fn wipe_one_node_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     let [first, second, fourth, fifth, sixth] = [1, 2, 4, 5, 6].map(NodeId::new);
     let mut model = Model::default();
     let volume = nodes.create_volume();
-    let last = write(&mut model, &volume, 0..40);
+    let last = write_rounds(&mut model, &volume, 0..40);
     volume.wait_durable_blocking(last).expect("durable");
     let before = segment_ids_on_node(&volume, sixth);
     nodes.kill(fourth);
@@ -79,12 +79,12 @@ fn wipe_one_node_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     if wraps_logs {
         write_until_logs_wrap(&mut model, &volume, &nodes, first);
     }
-    let last = write(&mut model, &volume, 40..140);
+    let last = write_rounds(&mut model, &volume, 40..140);
     volume.wait_durable_blocking(last).expect("four of six are enough");
     nodes.kill(sixth);
     nodes.start_empty(sixth);
     // Three nodes have the acknowledged records. The new segments become the fourth copy once they have caught up.
-    let waiting = write(&mut model, &volume, 140..150);
+    let waiting = write_rounds(&mut model, &volume, 140..150);
     volume.wait_durable_blocking(waiting).expect("the groups are repaired");
     assert!(
         volume.status().groups.iter().all(|group| segment_on_node(group, sixth).view.scl >= group.tail_lsn)
@@ -106,7 +106,7 @@ fn wipe_one_node_while_two_lag(options: ShardOptions, wraps_logs: bool) {
     eventually("the fifth has everything", || is_caught_up(&volume, fifth, waiting));
     nodes.kill(first);
     nodes.kill(second);
-    let last = write(&mut model, &volume, 150..170);
+    let last = write_rounds(&mut model, &volume, 150..170);
     volume.wait_durable_blocking(last).expect("the new segments count");
     drop(volume);
     let volume = nodes.open_volume();
@@ -130,12 +130,12 @@ fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
     let [first, second, sixth] = [1, 2, 6].map(NodeId::new);
     let mut model = Model::default();
     let volume = nodes.create_volume();
-    let last = write(&mut model, &volume, 0..40);
+    let last = write_rounds(&mut model, &volume, 0..40);
     volume.wait_durable_blocking(last).expect("durable");
     let before = segment_ids_on_node(&volume, sixth);
     nodes.kill(sixth);
     write_until_logs_wrap(&mut model, &volume, &nodes, first);
-    let last = write(&mut model, &volume, 40..50);
+    let last = write_rounds(&mut model, &volume, 40..50);
     volume.wait_durable_blocking(last).expect("durable");
     nodes.restart(sixth);
     eventually("it has everything", || is_caught_up(&volume, sixth, last));
@@ -143,7 +143,7 @@ fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
     assert_eq!(segment_ids_on_node(&volume, sixth), before, "what is behind is not lost");
     nodes.kill(first);
     nodes.kill(second);
-    let last = write(&mut model, &volume, 50..60);
+    let last = write_rounds(&mut model, &volume, 50..60);
     volume.wait_durable_blocking(last).expect("durable");
     // The data received as page images survives a restart.
     nodes.kill(sixth);

@@ -55,12 +55,12 @@ impl World {
             )?;
         }
         ensure(
-            self.group_counts.range(..epoch).all(|(_, count)| *count <= opened.tail_lsns.len()),
+            self.group_count_by_epoch.range(..epoch).all(|(_, count)| *count <= opened.tail_lsns.len()),
             "an opening loses a group",
         )?;
-        self.group_counts.insert(epoch, opened.tail_lsns.len());
+        self.group_count_by_epoch.insert(epoch, opened.tail_lsns.len());
         self.record_used_segments(writer);
-        self.last_open_tick = self.now;
+        self.last_open_tick = self.now_tick;
         ensure(self.recovered_by_epoch.insert(epoch, opened).is_none(), "two writers have one epoch")
     }
 
@@ -70,7 +70,7 @@ impl World {
         lsn: Lsn,
         pg: PgId,
     ) -> Result<(), String> {
-        self.last_commit_tick = self.now;
+        self.last_commit_tick = self.now_tick;
         ensure(self.acknowledged_records.insert(lsn, (epoch, pg)).is_none(), "two commits have one LSN")?;
         ensure(
             self.recovered_by_epoch.range(epoch.next()..).all(|(_, later)| later.contains(lsn, pg)),
@@ -82,8 +82,8 @@ impl World {
         let (epoch, count) = (writer.volume_epoch(), writer.group_count());
         self.trace(format_args!("epoch {epoch} has {count} groups"));
         self.record_used_segments(writer);
-        self.last_growth_tick = self.now;
-        self.group_counts.insert(epoch, count);
+        self.last_growth_tick = self.now_tick;
+        self.group_count_by_epoch.insert(epoch, count);
         ensure(
             self.recovered_by_epoch.range(epoch.next()..).all(|(_, later)| later.tail_lsns.len() >= count),
             "a deposed writer adds a group",
@@ -95,7 +95,7 @@ impl World {
     pub(super) fn check_read_quorums(&self, writer: &WriterCore) -> Result<(), String> {
         for (pg, group) in (0..).map(PgId::new).zip(writer_groups(writer)) {
             let holds = |segment| {
-                self.segment(pg, &group, segment).is_none_or(|held| {
+                self.find_segment(pg, &group, segment).is_none_or(|held| {
                     Some(held.core.scl()) >= writer.pg_tail(pg)
                         || held.core.control_state().volume_epoch > writer.volume_epoch()
                 })
@@ -110,10 +110,18 @@ impl World {
         for (pg, group) in (0..).map(PgId::new).zip(writer_groups(writer)) {
             let epochs = Epochs { volume: writer.volume_epoch(), membership: group.epoch() };
             let (page, pg_tail) = (PageId::new(pg.get().into()), writer.pg_tail(pg).unwrap_or_default());
-            for held in group.members().iter().filter_map(|member| self.segment(pg, &group, member.segment)) {
+            for held in
+                group.members().iter().filter_map(|member| self.find_segment(pg, &group, member.segment))
+            {
                 let (to, request) = (held.core.control_state().address, RequestId::new(0));
-                let served =
-                    held.read(&ReadPage { to, request, epochs, page, read_point: writer.vdl(), pg_tail });
+                let served = held.served_page_lsn(&ReadPage {
+                    to,
+                    request,
+                    epochs,
+                    page,
+                    read_point: writer.vdl(),
+                    pg_tail,
+                });
                 ensure(served.is_none_or(|last| last == pg_tail), "a page is of another time")?;
             }
         }

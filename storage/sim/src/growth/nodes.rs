@@ -22,7 +22,7 @@ pub(super) struct Segment {
 #[derive(Default)]
 pub(super) struct Node {
     pub(super) segments: BTreeMap<PgId, Segment>,
-    pub(super) down_until: u64,
+    pub(super) down_until_tick: u64,
 }
 
 impl Node {
@@ -43,7 +43,7 @@ impl Node {
                     Message::SegmentLookupReply(Box::new(SegmentLookupReply { lookup: *ask, segment })),
                 )];
             }
-            Message::CreateSegment(create) => self.create(create, bugs),
+            Message::CreateSegment(create) => self.create_segment(create, bugs),
             message if !message.is_to_segment() => return Vec::new(),
             _ => {}
         }
@@ -71,7 +71,7 @@ impl Node {
         self.segments.iter().filter_map(ask).collect()
     }
 
-    fn create(&mut self, create: &CreateSegment, bugs: SimBugs) {
+    fn create_segment(&mut self, create: &CreateSegment, bugs: SimBugs) {
         let stays = |segment: &Segment| {
             let held = SegmentLayoutInfo::from_segment(&segment.core);
             let is_member = !segment.core.is_retired() && create.membership.member(held.id).is_some();
@@ -91,7 +91,7 @@ impl Node {
 impl Segment {
     /// Returns the LSN of the last record in the page version that this segment would serve, or `None` if the segment
     /// rejects the read.
-    pub(super) fn read(&self, read: &ReadPage) -> Option<Lsn> {
+    pub(super) fn served_page_lsn(&self, read: &ReadPage) -> Option<Lsn> {
         self.core.check_page_read(read).ok()?;
         Some(self.records.range(..=read.read_point).next_back().map_or(Lsn::ZERO, |(lsn, _)| *lsn))
     }
@@ -116,7 +116,7 @@ impl Segment {
                 SegmentOutput::HistoryInstalled { history, .. } => {
                     self.records.retain(|lsn, _| !history.is_truncated(*lsn))
                 }
-                SegmentOutput::ServeRecords { to, requester, epochs, after_lsn, upto_lsn, .. } => {
+                SegmentOutput::ServeRecords { reply_to, requester, epochs, after_lsn, upto_lsn, .. } => {
                     let wanted = self.records.range(after_lsn.next()..=upto_lsn);
                     let bytes: Vec<u8> = wanted.flat_map(|(_, one)| one.bytes().iter().copied()).collect();
                     let batch = RecordBatch::parse(bytes.into()).expect("linked records");
@@ -129,7 +129,7 @@ impl Segment {
                             Message::GapFill(GapFill::from_peer(peer, epochs, batch))
                         }
                     };
-                    sent.push((to, message));
+                    sent.push((reply_to, message));
                 }
                 SegmentOutput::Send { to, message } => sent.push((to, message)),
                 _ => {}

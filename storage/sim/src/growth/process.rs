@@ -22,19 +22,19 @@ const GROWTH_MS_PER_TICK: u64 = 100;
 #[derive(Default)]
 pub(super) struct Process {
     pub(super) id: u32,
-    pub(super) paused_until: u64,
+    pub(super) paused_until_tick: u64,
     pub(super) inbox: Vec<Message>,
     pub(super) store_response: Option<(AddGroupStep, StoreResponse<StoredValue>)>,
     pub(super) frozen_until_and_store: Option<(u64, StoreBackup<StoredValue>)>,
     /// The newest epoch that had opened the volume when this process started, and that epoch's group count.
-    previous_writer: (VolumeEpoch, usize),
-    recovery_started_at: u64,
+    previous_epoch_and_group_count: (VolumeEpoch, usize),
+    recovery_start_tick: u64,
     /// The running query of the nodes for the volume's layout, with the volume counters that it started from.
-    survey: Option<(LayoutSurveyCore, VolumeCounters)>,
+    layout_survey: Option<(LayoutSurveyCore, VolumeCounters)>,
     pub(super) recovery: Option<RecoveryCore>,
     membership_core: Option<MembershipCore>,
     pub(super) writer: Option<WriterCore>,
-    pub(super) growth: Option<AddGroupCore>,
+    pub(super) add_group_core: Option<AddGroupCore>,
     is_awaiting_store: bool,
     volume_revision: Option<u64>,
     group_revision: Option<u64>,
@@ -57,7 +57,7 @@ fn writer_layout(writer: &WriterCore) -> VolumeLayout {
     VolumeLayout { volume: VOLUME, segment_pages: 1, counters, groups }
 }
 
-fn connect(writer: &mut WriterCore, pg: PgId) {
+fn connect_group_segments(writer: &mut WriterCore, pg: PgId) {
     for view in Vec::from_iter(writer.segments(pg)) {
         writer.on_connected(Address { pg, segment: view.segment });
     }
@@ -67,15 +67,17 @@ impl Process {
     fn handle_messages(&mut self) {
         for message in self.inbox.drain(..) {
             self.membership_core.iter_mut().for_each(|members| members.on_message(&message));
-            self.growth.iter_mut().for_each(|growth| growth.on_message(&message));
-            match (&mut self.survey, &mut self.recovery, &mut self.writer, message) {
+            self.add_group_core.iter_mut().for_each(|growth| growth.on_message(&message));
+            match (&mut self.layout_survey, &mut self.recovery, &mut self.writer, message) {
                 (Some((survey, _)), .., Message::SegmentLookupReply(held)) => survey.on_lookup_reply(*held),
                 (_, Some(opening), _, message) => opening.on_message(&message),
                 (.., Some(writer), message) => _ = writer.on_message(&message),
                 _ => {}
             }
         }
-        let Some((answer, growth)) = self.store_response.take().zip(self.growth.as_mut()) else { return };
+        let Some((answer, growth)) = self.store_response.take().zip(self.add_group_core.as_mut()) else {
+            return;
+        };
         self.is_awaiting_store = false;
         match answer {
             (AddGroupStep::ReadVolume, StoreResponse::Read(found)) => {
@@ -103,21 +105,21 @@ impl World {
         self.last_process_id += 1;
         self.processes.push(Process {
             id: self.last_process_id,
-            previous_writer: self
-                .group_counts
+            previous_epoch_and_group_count: self
+                .group_count_by_epoch
                 .last_key_value()
                 .map_or_else(Default::default, |(epoch, count)| (*epoch, *count)),
-            survey: Some((survey, counters)),
+            layout_survey: Some((survey, counters)),
             ..Process::default()
         });
     }
 
-    pub(super) fn step(&mut self, process: &mut Process) -> Result<(), String> {
+    pub(super) fn step_process(&mut self, process: &mut Process) -> Result<(), String> {
         process.handle_messages();
         if self.is_tick_due() {
-            self.tick_members(process)?;
+            self.tick_membership(process)?;
         }
-        match (&process.survey, &process.recovery) {
+        match (&process.layout_survey, &process.recovery) {
             (Some(_), _) => self.step_survey(process)?,
             (_, Some(_)) => self.step_recovery(process)?,
             _ => {
@@ -129,11 +131,12 @@ impl World {
     }
 
     fn is_tick_due(&self) -> bool {
-        self.now.is_multiple_of(12)
+        self.now_tick.is_multiple_of(12)
     }
 
     fn step_survey(&mut self, process: &mut Process) -> Result<(), String> {
-        let Some((survey, began_from)) = process.survey.as_mut().filter(|_| self.now.is_multiple_of(3))
+        let Some((survey, began_from)) =
+            process.layout_survey.as_mut().filter(|_| self.now_tick.is_multiple_of(3))
         else {
             return Ok(());
         };
@@ -147,13 +150,15 @@ impl World {
         // Accept tentative results immediately, because safety must not depend on waiting.
         let Some(outcome) = survey.outcome() else { return Ok(()) };
         process.has_ended = true;
-        let Some(layout) = outcome.layout.filter(|_| self.counters() == *began_from) else { return Ok(()) };
+        let Some(layout) = outcome.layout.filter(|_| self.stored_volume_counters() == *began_from) else {
+            return Ok(());
+        };
         let before = self.store.backup();
-        self.correct_layout(layout.corrected_counters(*began_from), &layout.groups);
-        self.set_counters(self.counters().for_next_writer());
+        self.correct_stored_layout(layout.corrected_counters(*began_from), &layout.groups);
+        self.set_counters(self.stored_volume_counters().for_next_writer());
         let stored = self.stored_layout();
         self.trace(format_args!("process {} opens with {:?}", process.id, stored.counters));
-        self.check_discovered_layout(&stored, process.previous_writer)?;
+        self.check_discovered_layout(&stored, process.previous_epoch_and_group_count)?;
         let new = NewSegmentParams { volume: VOLUME, segment_pages: 1, request: RequestId::new(0) };
         let mut members = with_injected_bug!(
             MembershipCore::new(stored.counters.volume_epoch, new, MEMBERSHIP_TIMEOUT_TICKS),
@@ -162,9 +167,13 @@ impl World {
         members.reserve_segment_ids(stored.counters.next_segment_id);
         process.has_ended = stored.groups.contains(&None);
         process.frozen_until_and_store =
-            self.maybe_freeze(if stored.groups.len() > process.previous_writer.1 { 900 } else { 250 });
+            self.maybe_freeze_process(if stored.groups.len() > process.previous_epoch_and_group_count.1 {
+                900
+            } else {
+                250
+            });
         if let Some((until, _)) = process.frozen_until_and_store {
-            self.fast_growth_until = until;
+            self.fast_growth_until_tick = until;
             self.backups.push(self.store.backup());
             self.store.restore(before);
         }
@@ -173,14 +182,14 @@ impl World {
             RecoveryCore::start_with_verification(claim, ALLOCATION_LIMIT, &self.joined_nodes, stored),
             self.bugs
         );
-        (process.survey, process.recovery, process.membership_core, process.recovery_started_at) =
-            (None, Some(opening), Some(members), self.now);
+        (process.layout_survey, process.recovery, process.membership_core, process.recovery_start_tick) =
+            (None, Some(opening), Some(members), self.now_tick);
         Ok(())
     }
 
     fn step_recovery(&mut self, process: &mut Process) -> Result<(), String> {
         let Some(opening) = &mut process.recovery else { return Ok(()) };
-        if self.now >= process.recovery_started_at + EARLY_READS_AFTER_TICKS {
+        if self.now_tick >= process.recovery_start_tick + EARLY_READS_AFTER_TICKS {
             opening.request_early_reads();
         }
         if self.is_tick_due() {
@@ -203,18 +212,18 @@ impl World {
         match (opening.state(), &mut process.writer) {
             (RecoveryState::Open, Some(writer)) => {
                 opening.update_writer_memberships(writer);
-                (0..writer.group_count() as u32).for_each(|pg| connect(writer, PgId::new(pg)));
+                (0..writer.group_count() as u32).for_each(|pg| connect_group_segments(writer, PgId::new(pg)));
                 process.recovery = None;
                 self.check_opened_volume(writer)?;
             }
             (RecoveryState::Undecidable(DecisionError::NewerMembership(_)), _) => {}
             (RecoveryState::Fenced(_) | RecoveryState::Undecidable(_), _) => process.has_ended = true,
-            _ => process.has_ended = self.now > process.recovery_started_at + RECOVERY_TIMEOUT_TICKS,
+            _ => process.has_ended = self.now_tick > process.recovery_start_tick + RECOVERY_TIMEOUT_TICKS,
         }
         Ok(())
     }
 
-    fn tick_members(&mut self, process: &mut Process) -> Result<(), String> {
+    fn tick_membership(&mut self, process: &mut Process) -> Result<(), String> {
         let Some(members) = &mut process.membership_core else { return Ok(()) };
         let active_nodes: BTreeMap<_, _> = self.active_nodes().into_iter().collect();
         let spares =
@@ -226,7 +235,7 @@ impl World {
         }));
         let nodes = self.joined_nodes.iter().map(|(node, _)| *node);
         members.update_reachability(
-            self.now - process.recovery_started_at,
+            self.now_tick - process.recovery_start_tick,
             nodes.filter(|node| !self.is_up(*node)),
         );
         match (&mut process.recovery, &mut process.writer) {
@@ -243,12 +252,12 @@ impl World {
             }
         }
         while let Some(request) = members.poll_request() {
-            let answer = self.execute(request);
+            let answer = self.execute_layout_request(request);
             let reserved = members.reserve_segment_ids(0);
             members.on_response(answer.clone());
             // A store that was rolled back may hand out any segment IDs. Only the IDs that the state machine keeps are
             // checked.
-            if let (LayoutResponse::SegmentIds(_), Some(growth)) = (&answer, &process.growth) {
+            if let (LayoutResponse::SegmentIds(_), Some(growth)) = (&answer, &process.add_group_core) {
                 let is_reserving =
                     process.is_awaiting_store || growth.known_counters().next_segment_id > reserved;
                 ensure(
@@ -291,7 +300,7 @@ impl World {
             self.record_used_segments(writer);
         }
         if self.rng.chance_permille(if self.are_faults_enabled() { 4 } else { 50 }) {
-            connect(writer, PgId::new(self.rng.next_below(count) as u32));
+            connect_group_segments(writer, PgId::new(self.rng.next_below(count) as u32));
             let layout = writer_layout(writer);
             process.has_ended |= !self.correct_store_if_behind(layout.counters, &layout.groups);
         }
@@ -309,9 +318,9 @@ impl World {
     /// Corrects the metadata store if its volume counters are behind the writer's. Returns false if the store already
     /// has the epoch of a newer writer.
     fn correct_store_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
-        let stored = self.counters();
+        let stored = self.stored_volume_counters();
         if stored.volume_epoch <= known.volume_epoch && stored.is_behind(known) {
-            self.correct_layout(Some(stored.advanced_past(known)), groups);
+            self.correct_stored_layout(Some(stored.advanced_past(known)), groups);
         }
         stored.volume_epoch <= known.volume_epoch
     }
@@ -319,14 +328,14 @@ impl World {
     /// Decides at random whether the writer starts to add a protection group, and returns the state machine if so.
     fn maybe_start_growth(&mut self, writer: &WriterCore) -> Option<AddGroupCore> {
         let permille = match self.are_faults_enabled() {
-            true if self.now < self.fast_growth_until => 100,
+            true if self.now_tick < self.fast_growth_until_tick => 100,
             true => 8,
             false => 50 * u64::from(self.last_growth_tick < self.last_open_tick),
         };
         if !self.rng.chance_permille(permille) {
             return None;
         }
-        let (nodes, request) = (self.newest_nodes(), RequestId::new(self.rng.next()));
+        let (nodes, request) = (self.newest_nodes_per_zone(), RequestId::new(self.rng.next()));
         let growth =
             AddGroupCore::new(&writer_layout(writer), Arc::clone(writer.history()), request, nodes, false);
         Some(with_injected_bug!(growth, self.bugs))
@@ -336,14 +345,14 @@ impl World {
         let Some((writer, members)) = process.writer.as_mut().zip(process.membership_core.as_mut()) else {
             return Ok(());
         };
-        if process.growth.is_none() {
-            process.growth = self.maybe_start_growth(writer);
+        if process.add_group_core.is_none() {
+            process.add_group_core = self.maybe_start_growth(writer);
         }
-        let Some(growth) = process.growth.as_mut().filter(|_| !process.is_awaiting_store) else {
+        let Some(growth) = process.add_group_core.as_mut().filter(|_| !process.is_awaiting_store) else {
             return Ok(());
         };
         growth.sync_with_writer(writer, members);
-        let (now, step) = (self.now, growth.next_step(self.now * GROWTH_MS_PER_TICK));
+        let (now, step) = (self.now_tick, growth.next_step(self.now_tick * GROWTH_MS_PER_TICK));
         let (tag, key, store) =
             ((process.id, step.clone()), writer.group_count().to_string(), &mut self.store);
         process.is_awaiting_store = !matches!(
@@ -374,7 +383,7 @@ impl World {
             }
             AddGroupStep::Wait(_) => {}
             AddGroupStep::Send(messages) => {
-                process.frozen_until_and_store = self.maybe_freeze(60);
+                process.frozen_until_and_store = self.maybe_freeze_process(60);
                 messages.into_iter().for_each(|(node, message)| self.send_to_node(process.id, node, message))
             }
             AddGroupStep::RestoreLayout => {
@@ -387,8 +396,8 @@ impl World {
                 };
                 ensure(!writer_groups(writer).iter().any(is_used), "a segment number is used twice")?;
                 let pg = writer.add_group(group);
-                connect(writer, pg);
-                process.growth = None;
+                connect_group_segments(writer, pg);
+                process.add_group_core = None;
                 self.check_added_groups(writer)?;
             }
             AddGroupStep::Done(Err(error)) => {
@@ -396,7 +405,7 @@ impl World {
                     error != AddGroupError::Conflict || store.rollback_count() > 0,
                     "the newest writer cannot grow",
                 )?;
-                process.growth = None;
+                process.add_group_core = None;
                 process.has_ended |= error != AddGroupError::TooFewNodes;
                 if self.are_faults_enabled() {
                     self.start_process();
@@ -407,7 +416,7 @@ impl World {
     }
 
     /// Returns the two newest nodes of each zone.
-    fn newest_nodes(&self) -> Vec<(NodeId, Zone)> {
+    fn newest_nodes_per_zone(&self) -> Vec<(NodeId, Zone)> {
         let active = self.active_nodes();
         let is_chosen =
             |n: &(NodeId, Zone)| active.iter().filter(|other| other.1 == n.1 && other.0 > n.0).count() < 2;

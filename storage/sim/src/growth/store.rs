@@ -28,7 +28,7 @@ pub(super) fn stored_membership(value: Option<&StoredValue>) -> Option<Arc<Membe
 }
 
 impl World {
-    pub(super) fn counters(&self) -> VolumeCounters {
+    pub(super) fn stored_volume_counters(&self) -> VolumeCounters {
         stored_counters(self.store.peek(VOLUME_KEY))
     }
 
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    pub(super) fn set_active(&mut self, node: NodeId, is_active: bool) {
+    pub(super) fn set_node_active(&mut self, node: NodeId, is_active: bool) {
         let before = self.active_nodes();
         let active =
             self.joined_nodes.iter().filter(|n| if n.0 == node { is_active } else { before.contains(n) });
@@ -52,25 +52,29 @@ impl World {
     }
 
     pub(super) fn stored_layout(&self) -> StoredLayout {
-        let counters = self.counters();
+        let counters = self.stored_volume_counters();
         let groups = (0..counters.group_count).map(|pg| stored_membership(self.store.peek(&pg.to_string())));
         StoredLayout { counters, active_nodes: self.active_nodes(), groups: groups.collect() }
     }
 
-    pub(super) fn correct_layout(&mut self, counters: Option<VolumeCounters>, groups: &[Arc<Membership>]) {
+    pub(super) fn correct_stored_layout(
+        &mut self,
+        counters: Option<VolumeCounters>,
+        groups: &[Arc<Membership>],
+    ) {
         for (pg, group) in groups.iter().enumerate() {
             if stored_membership(self.store.peek(&pg.to_string()))
                 .is_none_or(|stored| group.should_replace_stored(&stored))
             {
                 self.store.put(&pg.to_string(), StoredValue::Group(Arc::clone(group)));
-                group.members().iter().for_each(|member| self.set_active(member.node, true));
+                group.members().iter().for_each(|member| self.set_node_active(member.node, true));
             }
         }
         counters.into_iter().for_each(|counters| self.set_counters(counters));
     }
 
-    pub(super) fn execute(&mut self, request: LayoutRequest) -> LayoutResponse {
-        let counters = self.counters();
+    pub(super) fn execute_layout_request(&mut self, request: LayoutRequest) -> LayoutResponse {
+        let counters = self.stored_volume_counters();
         match request {
             _ if counters == VolumeCounters::NONE => return LayoutResponse::Failed,
             LayoutRequest::AllocateSegmentIds { count, min_id } => {
@@ -86,8 +90,8 @@ impl World {
             LayoutRequest::WriteGroup(pg, _, next) => {
                 _ = self.store.put(&pg.to_string(), StoredValue::Group(next))
             }
-            LayoutRequest::ActivateNode(node, _) => self.set_active(node, true),
-            LayoutRequest::DeactivateNode(node) => self.set_active(node, false),
+            LayoutRequest::ActivateNode(node, _) => self.set_node_active(node, true),
+            LayoutRequest::DeactivateNode(node) => self.set_node_active(node, false),
         }
         LayoutResponse::Written
     }

@@ -11,7 +11,7 @@ use crate::world::{NODE_COUNT, World};
 
 const INITIAL_HOSTS: usize = NODE_COUNT as usize;
 /// The timeout for any event that must happen.
-const TIMEOUT_US: u64 = 15_000_000;
+const EVENT_TIMEOUT_US: u64 = 15_000_000;
 
 impl World {
     /// Randomly splits the six hosts into two sets of three. The first set is both hosts of one zone, plus one host of
@@ -29,7 +29,7 @@ impl World {
     }
 
     fn expect_eventually(&mut self, what: &str, condition: impl Fn(&World) -> bool) {
-        let end_us = self.now_us + TIMEOUT_US;
+        let end_us = self.now_us + EVENT_TIMEOUT_US;
         while !condition(self) {
             assert!(self.now_us < end_us, "{what} does not come about");
             self.run_for_duration(5_000);
@@ -43,7 +43,7 @@ impl World {
     }
 
     /// Cuts hosts off from all other hosts. Returns the ID of the block rules.
-    fn isolate(&mut self, hosts: &[usize]) -> u64 {
+    fn isolate_hosts(&mut self, hosts: &[usize]) -> u64 {
         let id = self.network.new_block_id();
         self.partition_hosts(
             id,
@@ -57,14 +57,14 @@ impl World {
     /// segments.
     fn drain_host(&mut self, host: usize) {
         self.trace_major(&"operator", format_args!("drains host {host}"));
-        self.metadata.pool.active_nodes.extend([node_of_host(host + INITIAL_HOSTS)]);
-        self.metadata.pool.active_nodes.remove(&node_of_host(host).0);
+        self.metadata.node_pool.active_nodes.extend([node_of_host(host + INITIAL_HOSTS)]);
+        self.metadata.node_pool.active_nodes.remove(&node_of_host(host).0);
     }
 
     /// Cuts `hosts` off and runs briefly, so that only the other four hosts have the newly acknowledged records.
     /// Returns the ID of the network's blocking rules, for lifting the partition.
     fn make_hosts_lag(&mut self, hosts: &[usize]) -> u64 {
-        let id = self.isolate(hosts);
+        let id = self.isolate_hosts(hosts);
         self.partition_hosts(id, hosts, [Endpoint::Compute(self.metadata.epoch)]);
         self.run_for_duration(30_000);
         id
@@ -78,7 +78,7 @@ impl World {
             && !(0..self.config.group_count).any(is_changing)
     }
 
-    pub(super) fn zone_plus_one_lost(&mut self) {
+    pub(super) fn lose_zone_plus_one_node(&mut self) {
         let (lost, mut left) = self.pick_zone_plus_one();
         left.rotate_left(self.fault_rng.next_below(3));
         self.metadata.store.faults = StoreFaults::UNRELIABLE;
@@ -112,7 +112,7 @@ impl World {
             }
             self.start_compute();
         }
-        self.expect_commit(TIMEOUT_US);
+        self.expect_commit(EVENT_TIMEOUT_US);
         self.run_for_duration(50_000);
     }
 
@@ -171,8 +171,8 @@ impl World {
 
     pub(super) fn three_abandoned_nodes_return(&mut self) {
         let (away, left) = self.pick_zone_plus_one();
-        let (backup, pool) = (self.metadata.store.backup(), self.metadata.pool.clone());
-        let apart = self.isolate(&away);
+        let (backup, pool) = (self.metadata.store.backup(), self.metadata.node_pool.clone());
+        let apart = self.isolate_hosts(&away);
         let others: Vec<usize> = (0..self.host_states.len()).filter(|host| !away.contains(host)).collect();
         if self.fault_rng.chance_permille(500) {
             // The old writer keeps running, connected to the abandoned hosts.
@@ -184,14 +184,14 @@ impl World {
         }
         away.into_iter().for_each(|host| self.drain_host(host));
         self.expect_eventually("the repair", |world| world.are_drained(&away));
-        self.expect_commit(TIMEOUT_US);
+        self.expect_commit(EVENT_TIMEOUT_US);
         self.run_for_random_duration(100_000);
         if self.fault_rng.chance_permille(750) {
             self.trace_major(&"store", format_args!("goes back"));
             self.metadata.store.restore(backup);
             self.metadata.sync_from_store();
             // Provide enough nodes for a second repair, which would start from the wrong three segments.
-            self.metadata.pool.active_nodes = pool
+            self.metadata.node_pool.active_nodes = pool
                 .active_nodes
                 .into_iter()
                 .chain(left.map(|host| node_of_host(host + INITIAL_HOSTS)))
@@ -206,11 +206,11 @@ impl World {
             self.run_for_duration(250_000);
             self.network.unblock(id);
         }
-        self.expect_commit(TIMEOUT_US);
+        self.expect_commit(EVENT_TIMEOUT_US);
         self.run_for_duration(200_000);
     }
 
-    pub(super) fn deposed_while_replacing(&mut self) {
+    pub(super) fn depose_writer_during_replacement(&mut self) {
         self.wipe_disk(0);
         self.run_until_change_step(ChangeStep::Creating);
         self.run_for_random_duration(20_000);
@@ -219,7 +219,7 @@ impl World {
         self.start_compute();
         self.run_for_duration(100_000);
         self.network.unblock(hidden);
-        self.expect_commit(TIMEOUT_US);
+        self.expect_commit(EVENT_TIMEOUT_US);
     }
 
     pub(super) fn four_abandoned_nodes_return(&mut self) {
@@ -232,28 +232,28 @@ impl World {
         }
         self.network.unblock(lag);
         self.run_for_duration(400_000);
-        self.expect_commit(TIMEOUT_US);
+        self.expect_commit(EVENT_TIMEOUT_US);
     }
 
     pub(super) fn spares_take_over(&mut self) {
         let (away, _) = self.pick_zone_plus_one();
         let away = &away[self.fault_rng.next_below(3)..];
         self.metadata.store.faults = StoreFaults::UNRELIABLE;
-        self.metadata.pool.spares = (INITIAL_HOSTS..2 * INITIAL_HOSTS).map(node_of_host).collect();
-        self.metadata.pool.replace_after_ms = Some(50);
+        self.metadata.node_pool.spares = (INITIAL_HOSTS..2 * INITIAL_HOSTS).map(node_of_host).collect();
+        self.metadata.node_pool.replace_after_ms = Some(50);
         away.iter().for_each(|host| self.kill_host(*host));
         self.expect_eventually("the replacement", |world| {
             world.are_drained(away)
                 && away
                     .iter()
-                    .all(|host| !world.metadata.pool.active_nodes.contains_key(&node_of_host(*host).0))
+                    .all(|host| !world.metadata.node_pool.active_nodes.contains_key(&node_of_host(*host).0))
         });
-        self.expect_commit(TIMEOUT_US);
+        self.expect_commit(EVENT_TIMEOUT_US);
         // The hosts return with their old segments, and get their share of segments again.
-        self.metadata.pool.replace_after_ms = None;
+        self.metadata.node_pool.replace_after_ms = None;
         self.metadata.store.faults = StoreFaults::default();
         away.iter().for_each(|host| self.start_host(*host));
-        self.metadata.pool.active_nodes.extend(away.iter().copied().map(node_of_host));
+        self.metadata.node_pool.active_nodes.extend(away.iter().copied().map(node_of_host));
         self.expect_eventually("the balance", World::is_balanced);
         self.run_for_duration(300_000);
     }
@@ -262,7 +262,7 @@ impl World {
     pub(crate) fn is_balanced(&self) -> bool {
         let members = || self.metadata.memberships.iter().flat_map(|membership| membership.members());
         let load = |node| members().filter(|member| member.node == node).count();
-        let active = &self.metadata.pool.active_nodes;
+        let active = &self.metadata.node_pool.active_nodes;
         members().all(|member| active.contains_key(&member.node))
             && self.are_drained(&[])
             && active

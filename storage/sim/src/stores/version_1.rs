@@ -8,8 +8,8 @@ use redoubt_page::PAGE_BYTES;
 use super::{Model, SEGMENT, STORE_ID, sealed_copy};
 use crate::rng::Rng;
 
-const FANOUT: u64 = 1016;
-const HEIGHT: u32 = 4;
+const INDEX_FANOUT: u64 = 1016;
+const INDEX_HEIGHT: u32 = 4;
 
 /// Returns the contents of a store file with the model's pages and randomly placed free slots.
 pub fn build_file(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u8> {
@@ -22,11 +22,11 @@ pub fn build_file(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u
     };
     let mut children: Vec<_> =
         model.pages.iter().map(|(id, page)| (id.get(), put(sealed_copy(page).bytes().to_vec()))).collect();
-    for level in 1..=HEIGHT {
+    for level in 1..=INDEX_HEIGHT {
         let mut nodes = BTreeMap::new();
         for (key, reference) in children {
-            let node = nodes.entry(key / FANOUT).or_insert_with(|| vec![0; FANOUT as usize * 8]);
-            node[(key % FANOUT) as usize * 8..][..8].copy_from_slice(&reference);
+            let node = nodes.entry(key / INDEX_FANOUT).or_insert_with(|| vec![0; INDEX_FANOUT as usize * 8]);
+            node[(key % INDEX_FANOUT) as usize * 8..][..8].copy_from_slice(&reference);
         }
         let write = |(number, refs): (u64, Vec<u8>)| {
             (number, put(encode_slot(b"RdIx", &[level.into(), number], &[&[0; 40], &refs])))
@@ -37,7 +37,7 @@ pub fn build_file(model: &Model, cipher: Option<Cipher>, rng: &mut Rng) -> Vec<u
     let counts = (slots.len() as u64 | 1 << 32).to_le_bytes();
     slots[1] = encode_slot(
         b"RdSb",
-        &[1 | u64::from(HEIGHT) << 32, STORE_ID, 7],
+        &[1 | u64::from(INDEX_HEIGHT) << 32, STORE_ID, 7],
         &[&children[0].1, &counts, &[0; 16], &table],
     );
     for (number, slot) in (0..).zip(&mut slots) {

@@ -48,7 +48,7 @@ fn survives_a_three_three_partition() {
 
 #[test]
 fn survives_sealing_a_node_with_a_slow_disk() {
-    assert_eq!(first_failure(Script::SealedWhileSlow, 0..20), None);
+    assert_eq!(first_failure(Script::SealedWhileDiskIsSlow, 0..20), None);
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! An etcd cluster with one member on each machine, which shares that machine's disk, power and network.
 
 use super::{ThreeMachineCluster, retry_until_ok};
-use crate::network::{MACHINES, address, command_output};
+use crate::network::{MACHINES, command_output, machine_address};
 use redoubt_conformance::etcd_path;
 use serde_json::{Value, json};
 use std::process::Command;
 
-pub fn url() -> String {
-    format!("etcd://{}", MACHINES.map(|machine| address(machine, 2379).to_string()).join(","))
+pub fn etcd_url() -> String {
+    format!("etcd://{}", MACHINES.map(|machine| machine_address(machine, 2379).to_string()).join(","))
 }
 
 pub fn wait_until_serving() {
@@ -80,7 +80,7 @@ impl ThreeMachineCluster {
     }
 
     fn start_member(&mut self, machine: usize, state: &str) {
-        let (name, clients, peers) = (member_dir(machine), address(machine, 2379), peer_url(machine));
+        let (name, clients, peers) = (member_dir(machine), machine_address(machine, 2379), peer_url(machine));
         let all = MACHINES.map(|at| format!("m{at}={}", peer_url(at))).join(",");
         let words = format!(
             "--name m{machine} --data-dir {name} --listen-client-urls http://{clients} --advertise-client-urls http://{clients}
@@ -96,11 +96,11 @@ fn member_dir(machine: usize) -> String {
 }
 
 fn peer_url(machine: usize) -> String {
-    format!("http://{}", address(machine, 2380))
+    format!("http://{}", machine_address(machine, 2380))
 }
 
 fn member_request(machine: usize, method: &str, request: &Value) -> Result<Value, String> {
-    let url = format!("http://{}/v3/cluster/member/{method}", address(machine, 2379));
+    let url = format!("http://{}/v3/cluster/member/{method}", machine_address(machine, 2379));
     let answer = command_output(Command::new("curl").args([
         "-sSfgm10",
         "--noproxy",

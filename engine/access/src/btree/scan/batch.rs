@@ -75,7 +75,7 @@ impl Batch {
                     self.tids.push(tid);
                     slots = push_single_tids(&mut self.tids, node, slots, max_entries);
                 }
-                Some(tid) => self.push_single(item, tid),
+                Some(tid) => self.push_single_entry(item, tid),
                 None if node.leaf_key(slot).len() > MAX_ENTRY_BYTES => return Some(slot),
                 None => self.push_list(item, bounds, direction),
             }
@@ -84,7 +84,7 @@ impl Batch {
     }
 
     #[inline(never)]
-    fn push_single(&mut self, item: &[u8], tid: Tid) {
+    fn push_single_entry(&mut self, item: &[u8], tid: Tid) {
         let [low, high, entry @ ..] = item else { return };
         let start = self.bytes.len();
         let payload = start + usize::from(u16::from_le_bytes([*low, *high]));

@@ -31,7 +31,7 @@ impl KeyRange {
     /// Returns the range's exclusive upper bound. If it has none, returns the key prefix of the auxiliary entries,
     /// which store the digests and chunks of long keys. Those entries sort last, so scans then end before them.
     #[inline]
-    pub(crate) fn end(&self) -> &[u8] {
+    pub(crate) fn upper_bound(&self) -> &[u8] {
         self.high.as_deref().unwrap_or(AUXILIARY_KEY_PREFIX)
     }
 }
@@ -60,7 +60,7 @@ impl BTreeScan {
         let wanted = |key: &[u8], tid: Tid| {
             let full = &[key, &tid_bytes(tid)].concat()[..];
             range.low.as_deref().is_none_or(|low| full >= low)
-                && full < range.end()
+                && full < range.upper_bound()
                 && position.is_none_or(|position| if is_forward { full > position } else { full < position })
         };
         for (key, tids) in self.tree.long_keys_with_head(head, wanted)? {

@@ -77,18 +77,20 @@ impl BTreeScan {
         // The scan resumes at this key, or below it if scanning backward.
         let bound = match next.map(KeyRange::original_range) {
             Some(range) => within(if is_forward { &range.low } else { &range.high }),
-            None if is_forward => prefix_successor(prefix).unwrap_or_else(|| self.range.end().to_vec()),
+            None if is_forward => {
+                prefix_successor(prefix).unwrap_or_else(|| self.range.upper_bound().to_vec())
+            }
             None => prefix.to_vec(),
         };
         let (bytes, entries) = (&self.batch.bytes, &self.batch.spans);
-        let passed = entries[self.position..]
+        let passed = entries[self.next_in_batch..]
             .partition_point(|entry| (bytes[entry.key.clone()] < *bound) == is_forward);
-        self.position += passed;
+        self.next_in_batch += passed;
         let is_last = matches!(
             self.state,
             ScanState::InBatch(Continuation::Forward(NO_SIBLING) | Continuation::Backward(None))
         );
-        if self.position < entries.len() || is_last || 2 * (passed + 1) < entries.len() {
+        if self.next_in_batch < entries.len() || is_last || 2 * (passed + 1) < entries.len() {
             return SkipAction::WithinBatch;
         }
         let KeyRange { low, high, .. } = self.range.original_range();

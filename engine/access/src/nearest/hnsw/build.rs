@@ -141,7 +141,7 @@ impl<'a> GraphBuilder<'a> {
                     .min(links.len() + (links.len() / BATCH_SIZE_DIVISOR).clamp(1, MAX_BATCH_NODES));
             let workers = if batch.len() < MIN_PARALLEL_BATCH_NODES { WorkerCount(0) } else { workers };
             let graph = InMemoryGraph { class, vectors: &vectors, links: &links };
-            let own: Vec<Vec<Vec<u64>>> = workers.map(batch.clone(), |node| {
+            let own: Vec<Vec<Vec<u64>>> = workers.parallel_map(batch.clone(), |node| {
                 let mut graph = graph;
                 let levels = graph.search_all_levels(vectors[node], node_level(numbers[node], m), width)?;
                 (0..)
@@ -157,7 +157,7 @@ impl<'a> GraphBuilder<'a> {
                         .for_each(|from| back.entry((*from, level)).or_default().push(node as u64));
                 }
             }
-            let changed = workers.map(back.iter(), |(&(from, level), new)| {
+            let changed = workers.parallel_map(back.iter(), |(&(from, level), new)| {
                 let mut graph = graph;
                 graph.prune_links(from, level, [graph.links(from, level)?, new].concat(), m)
             })?;

@@ -46,7 +46,7 @@ pub(super) fn needs_no_cast(side: ColumnType, merged: ColumnType) -> bool {
 
 /// Whether an inner join takes a USING column from its right side. It does so if the left column needs a cast to the
 /// common type and the right one does not.
-pub(super) fn inner_join_takes_right(left: ColumnType, right: ColumnType, merged: ColumnType) -> bool {
+pub(super) fn inner_join_uses_right_column(left: ColumnType, right: ColumnType, merged: ColumnType) -> bool {
     !needs_no_cast(left, merged) && needs_no_cast(right, merged)
 }
 
@@ -117,7 +117,7 @@ impl MergedColumn {
     /// is NULL.
     fn primary_side(&self) -> &JoinValue {
         match self.kind {
-            JoinKind::Inner if inner_join_takes_right(self.left.ty(), self.right.ty(), self.ty) => {
+            JoinKind::Inner if inner_join_uses_right_column(self.left.ty(), self.right.ty(), self.ty) => {
                 &self.right
             }
             JoinKind::Right => &self.right,

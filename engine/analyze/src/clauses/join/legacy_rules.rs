@@ -19,7 +19,7 @@ use redoubt_version::Leniency;
 pub(crate) enum UsingRules {
     /// No statement is being analyzed.
     #[default]
-    Idle,
+    NoStatement,
     /// PostgreSQL's rules for USING columns apply. For the part of the statement analyzed so far, the rules of
     /// Redoubt's releases up to 0.5.0 would have given the same result.
     Postgres,
@@ -38,7 +38,7 @@ impl Analyzer<'_> {
         &mut self,
         analyze: impl Fn(&mut Self) -> PgResult<T>,
     ) -> PgResult<T> {
-        if self.using_rules != UsingRules::Idle {
+        if self.using_rules != UsingRules::NoStatement {
             return analyze(self);
         }
         let unsettled = self.params.can_infer_types().then(|| self.params.clone());
@@ -57,7 +57,7 @@ impl Analyzer<'_> {
                 result = second;
             }
         }
-        self.using_rules = UsingRules::Idle;
+        self.using_rules = UsingRules::NoStatement;
         result
     }
 

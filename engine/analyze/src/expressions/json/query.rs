@@ -20,9 +20,9 @@ const MAX_COLUMNS: usize = 1664;
 /// The state of a JSON_TABLE call while it is being analyzed.
 #[derive(Default)]
 struct JsonTableState {
-    clauses: Vec<PathClause<Expr>>,
-    names: Vec<Arc<str>>,
-    columns: Vec<ColumnType>,
+    path_clauses: Vec<PathClause<Expr>>,
+    column_names: Vec<Arc<str>>,
+    column_types: Vec<ColumnType>,
     /// The names of all columns and paths.
     used_names: HashSet<Arc<str>>,
     unnamed_path_count: usize,
@@ -38,7 +38,7 @@ impl JsonTableState {
         columns.iter().try_for_each(|column| self.register_names(column))
     }
 
-    fn new_path_name(&mut self) -> String {
+    fn generate_path_name(&mut self) -> String {
         loop {
             let name = format!("json_table_path_{}", self.unnamed_path_count);
             self.unnamed_path_count += 1;
@@ -64,17 +64,17 @@ impl Analyzer<'_> {
     ) -> PgResult<NamespaceItem> {
         let mut table = JsonTableState::default();
         table.register_names(&raw.path_query)?;
-        let value = self.with_lateral(true, ParseExprKind::FromFunction, |a| {
+        let value = self.with_lateral_visibility(true, ParseExprKind::FromFunction, |a| {
             let document = a.transform_json_value(&raw.document, JsonValueRole::Document(JSONB))?;
             a.transform_json_row_path(&raw.path_query, 0, &mut table)?;
-            let (clauses, ty) = (std::mem::take(&mut table.clauses), a.default_column_type(RECORD)?);
+            let (clauses, ty) = (std::mem::take(&mut table.path_clauses), a.default_column_type(RECORD)?);
             a.make_json_path_query_call(sql_json::TABLE_FN_NAME, raw, document, clauses, ty)
         })?;
-        if table.names.len() > MAX_COLUMNS {
+        if table.column_names.len() > MAX_COLUMNS {
             let message = format!("functions in FROM can return at most {MAX_COLUMNS} columns");
             return error_at(code::TOO_MANY_COLUMNS, message, raw.path_query.pos);
         }
-        self.add_table_func(item, sql_json::TABLE_FN_NAME, value, table.names, table.columns)
+        self.add_table_func(item, sql_json::TABLE_FN_NAME, value, table.column_names, table.column_types)
     }
 
     fn make_json_path_query_call(
@@ -116,9 +116,9 @@ impl Analyzer<'_> {
         let JsonPathQueryKind::Rows(columns) = &raw.kind else { return Ok(()) };
         let mut clause = self.transform_json_clause(raw, depth)?;
         if raw.name.is_none() {
-            clause.name = text_const(&table.new_path_name());
+            clause.name = text_const(&table.generate_path_name());
         }
-        table.clauses.push(clause);
+        table.path_clauses.push(clause);
         if let Some(second) =
             columns.iter().filter(|column| matches!(column.kind, JsonPathQueryKind::Ordinality)).nth(1)
         {
@@ -130,9 +130,9 @@ impl Analyzer<'_> {
             if is_volatile(&clause.on_empty[1]) || is_volatile(&clause.on_error[1]) {
                 return Err(PgError::unsupported("a volatile DEFAULT in JSON_TABLE").at(Some(column.pos)));
             }
-            table.names.extend(column.name.iter().map(|name| name.name.clone()));
-            table.columns.push(clause.result_type_null.ty());
-            table.clauses.push(clause);
+            table.column_names.extend(column.name.iter().map(|name| name.name.clone()));
+            table.column_types.push(clause.result_type_null.ty());
+            table.path_clauses.push(clause);
         }
         columns.iter().try_for_each(|nested| self.transform_json_row_path(nested, depth + 1, table))
     }
@@ -181,7 +181,7 @@ impl Analyzer<'_> {
         for (event, behavior) in [("ON EMPTY", &raw.on_empty), ("ON ERROR", &raw.on_error)] {
             behavior
                 .iter()
-                .try_for_each(|behavior| check_behavior(behavior, event, kind, raw.name.as_ref()))?;
+                .try_for_each(|behavior| check_json_behavior(behavior, event, kind, raw.name.as_ref()))?;
         }
         Ok(PathClause {
             kind: text_const(kind),
@@ -296,7 +296,7 @@ fn default_expr_error(value: &Expr) -> Option<&'static str> {
     }
 }
 
-fn check_behavior(
+fn check_json_behavior(
     raw: &ast::JsonBehavior,
     event: &str,
     kind: &str,

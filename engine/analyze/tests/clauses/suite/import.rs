@@ -43,7 +43,7 @@ pub fn read_server_state(client: &mut Client) -> Option<ServerState> {
     let rows = client
         .query("select s::regnamespace::oid from unnest(current_schemas(true)) with ordinality u(s, n) order by n")
         .ok()?;
-    let path = rows.iter().map(|row| row[0].parse().unwrap()).collect();
+    let search_path = rows.iter().map(|row| row[0].parse().unwrap()).collect();
     let before = client.query("show search_path").ok()?[0][0].clone();
     let catalog = MemoryCatalog::new();
     // Deparsed text must qualify all names. The same session is used, because only it sees its uncommitted changes.
@@ -53,7 +53,7 @@ pub fn read_server_state(client: &mut Client) -> Option<ServerState> {
     }
     client.query(&format!("set search_path = {before}")).ok()?;
     let settings = Settings { date_order: read_date_order(client)?, ..Settings::default() };
-    Some(ServerState { catalog, path, settings })
+    Some(ServerState { catalog, search_path, settings })
 }
 
 fn read_date_order(client: &mut Client) -> Option<DateOrder> {
@@ -70,7 +70,7 @@ fn import_catalog(client: &mut Client, catalog: &MemoryCatalog, name: &str, key:
     let system = system_catalog(columns.oid).unwrap();
     let columns = system.columns;
     let shown: Vec<String> =
-        columns.columns.iter().map(|(column, oid)| column_expression(name, column, *oid)).collect();
+        columns.columns.iter().map(|(column, oid)| read_column_sql(name, column, *oid)).collect();
     let mut condition = format!("{key} >= {FIRST_IMPORTED_OID}");
     if name == "pg_depend" {
         condition += " and deptype = 'i' and refclassid = 1259 and classid = 1259";
@@ -93,7 +93,7 @@ fn import_catalog(client: &mut Client, catalog: &MemoryCatalog, name: &str, key:
 }
 
 /// The SQL expression that reads a column: its text prefixed with `=`, or an empty string for NULL.
-fn column_expression(catalog: &str, column: &str, oid: Oid) -> String {
+fn read_column_sql(catalog: &str, column: &str, oid: Oid) -> String {
     let value = match (catalog, column) {
         ("pg_attrdef", "adbin") => "pg_get_expr(adbin, adrelid)".to_owned(),
         ("pg_constraint", "conbin") => "pg_get_expr(conbin, conrelid)".to_owned(),

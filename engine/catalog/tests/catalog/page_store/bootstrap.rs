@@ -62,7 +62,7 @@ fn catalogs_are_rebuilt_from_the_log_alone() {
 fn an_interrupted_bootstrap_starts_over() {
     let (engine, volume) = Engine::in_memory().unwrap();
     bootstrap(&engine).unwrap();
-    let cpls = volume.cpls();
+    let cpls = volume.consistency_points();
     let whole = cpls.len();
     // Crash while writing the rows, while copying the databases, and before each of the commit, the checksum and the
     // version.
@@ -113,7 +113,7 @@ fn new_initial_data_is_applied_to_every_database() {
     server.engine.space().set_register(ControlRegister::BootstrapChecksum, 0).unwrap();
     let upgraded = server.crash_and_restart();
     assert_has_initial_data(&upgraded);
-    let cpls = upgraded.volume.cpls();
+    let cpls = upgraded.volume.consistency_points();
     assert_has_initial_data(&Server::open(upgraded.volume.simulate_crash(cpls[cpls.len() - 10])));
 }
 

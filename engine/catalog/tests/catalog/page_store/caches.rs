@@ -76,7 +76,7 @@ fn catalog_version_detects_stale_plans() {
 }
 
 /// Returns the expected lookup result for each table name, from an uncached scan of `pg_class`.
-fn uncached_tables(store: &PageStore<'_>) -> Vec<(String, Oid, i16)> {
+fn scan_tables_uncached(store: &PageStore<'_>) -> Vec<(String, Oid, i16)> {
     let mut rows: Vec<_> = store
         .view()
         .scan::<PgClass>()
@@ -148,7 +148,7 @@ fn lookups_always_agree_with_the_pages() {
                     assert_indexes_agree(store);
                 }
                 let view = store.view();
-                let truth = uncached_tables(store);
+                let truth = scan_tables_uncached(store);
                 for name in TABLE_NAMES {
                     let expect = truth.iter().find(|row| row.0 == name);
                     let found = view.relation_by_name(PUBLIC_SCHEMA, name).unwrap();
@@ -173,7 +173,7 @@ fn lookups_agree_with_the_pages_under_concurrency() {
         session.begin(Isolation::ReadCommitted);
         let columns = session.run_read(|store| {
             let found = store.view().relation_by_oid(oid).unwrap().unwrap();
-            let truth = uncached_tables(store);
+            let truth = scan_tables_uncached(store);
             assert_eq!((&*found.name, found.desc.len() as i16), (&*truth[0].0, truth[0].2));
             found.desc.len()
         });

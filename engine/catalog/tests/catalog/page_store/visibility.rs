@@ -154,7 +154,7 @@ fn concurrent_create_with_the_same_name_fails() {
 #[test]
 fn catalogs_are_consistent_after_a_crash_at_any_point() {
     let server = Server::new();
-    let before = server.volume.cpls().len();
+    let before = server.volume.consistency_points().len();
     let mut a = server.connect(POSTGRES);
     let mut oids = Vec::new();
     for n in 0..12 {
@@ -168,7 +168,7 @@ fn catalogs_are_consistent_after_a_crash_at_any_point() {
         a.run_ddl(|ddl| create_table(ddl, "gone"));
         a.abort();
     }
-    let cpls = server.volume.cpls();
+    let cpls = server.volume.consistency_points();
     for at in (before..cpls.len()).step_by((cpls.len() - before) / 25) {
         let after = Server::open(server.volume.simulate_crash(cpls[at]));
         after.engine.sweep_storage().unwrap();

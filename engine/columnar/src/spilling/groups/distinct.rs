@@ -3,7 +3,7 @@
 
 use super::{GroupTable, SPILL_BUCKET_COUNT, SpillingAggregator};
 use crate::accumulate_distinct::DistinctCounts;
-use crate::spilling::OperatorContext;
+use crate::spilling::SpillingNodeContext;
 use crate::spilling::buckets::BucketWriter;
 use arrow::array::AsArray;
 use arrow::datatypes::SchemaRef;
@@ -30,7 +30,7 @@ fn distinct_accumulators(table: &mut GroupTable) -> impl Iterator<Item = &mut Di
 
 impl DistinctSpills {
     /// Spills the DISTINCT values seen so far, unless they take little memory.
-    pub(super) fn spill(&mut self, operator: &OperatorContext, table: &mut GroupTable) -> Result<()> {
+    pub(super) fn spill(&mut self, operator: &SpillingNodeContext, table: &mut GroupTable) -> Result<()> {
         if distinct_accumulators(table).map(|counts| counts.seen_pairs_bytes()).sum::<usize>()
             <= operator.small_hash_table_limit()
         {
@@ -66,15 +66,15 @@ impl DistinctSpills {
 }
 
 impl SpilledPairs {
-    fn new(operator: &OperatorContext, schema: SchemaRef) -> Result<SpilledPairs> {
+    fn new(operator: &SpillingNodeContext, schema: SchemaRef) -> Result<SpilledPairs> {
         let key = |at: usize| (Arc::new(Column::new(schema.field(at).name(), at)) as _, format!("g{at}"));
         let (by, input) = (PhysicalGroupBy::new_single(vec![key(0), key(1)]), EmptyExec::new(schema.clone()));
         let node =
             AggregateExec::try_new(AggregateMode::Single, by, vec![], vec![], Arc::new(input), schema)?;
         let aggregator =
-            SpillingAggregator::new(OperatorContext { node: Arc::new(node), ..operator.clone() })?;
+            SpillingAggregator::new(SpillingNodeContext { node: Arc::new(node), ..operator.clone() })?;
         Ok(SpilledPairs {
-            buckets: BucketWriter::new(aggregator.state_spec.clone(), 0, SPILL_BUCKET_COUNT),
+            buckets: BucketWriter::new(aggregator.state_bucket_spec.clone(), 0, SPILL_BUCKET_COUNT),
             aggregator,
         })
     }

@@ -5,7 +5,7 @@
 use super::distinct::DistinctSpills;
 use super::{GroupTable, SPILL_BUCKET_COUNT, as_aggregate, split_batch};
 use crate::spilling::buckets::{BatchStream, Bucket, BucketSpec, BucketWriter, evaluate};
-use crate::spilling::{OperatorContext, with_reservation};
+use crate::spilling::{SpillingNodeContext, with_reservation};
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::{filter_record_batch, not};
 use datafusion_common::hash_utils::{RandomState, create_hashes};
@@ -18,19 +18,23 @@ use std::sync::Arc;
 
 const HASH_SEED: u64 = 0x6b6e_6f77_6e00_0000;
 
-pub(super) fn execute(input: BatchStream, operator: OperatorContext) -> BatchStream {
+pub(super) fn aggregate_stream(input: BatchStream, operator: SpillingNodeContext) -> BatchStream {
     stream::once(aggregate_all(input, operator)).try_flatten().boxed()
 }
 
 /// Aggregates the input and all buckets. If anything was spilled, all results are buffered in a file first, because a
 /// later bucket may run out of memory, and falling back to the row executor is possible only before the first row.
-async fn aggregate_all(input: BatchStream, operator: OperatorContext) -> Result<BatchStream> {
+async fn aggregate_all(input: BatchStream, operator: SpillingNodeContext) -> Result<BatchStream> {
     let time = operator.compute_time();
     let (groups, mut waiting) = AggregationPass::new(&operator, &time, 0)?.aggregate_input(input).await?;
     if waiting.is_empty() {
         return Ok(groups);
     }
-    let file = BucketWriter::single(operator.context.runtime_env(), operator.node.schema(), time.clone());
+    let file = BucketWriter::with_single_bucket(
+        operator.context.runtime_env(),
+        operator.node.schema(),
+        time.clone(),
+    );
     file.add(groups, 0).await?;
     while let Some((bucket, level)) = waiting.pop() {
         let (groups, more) =
@@ -43,7 +47,7 @@ async fn aggregate_all(input: BatchStream, operator: OperatorContext) -> Result<
 
 /// One pass over an input, with its hash table.
 struct AggregationPass {
-    operator: OperatorContext,
+    operator: SpillingNodeContext,
     table: GroupTable,
     distinct_spills: DistinctSpills,
     row_spec: BucketSpec,
@@ -57,10 +61,10 @@ struct AggregationPass {
 }
 
 impl AggregationPass {
-    fn new(operator: &OperatorContext, time: &Time, partition_depth: u64) -> Result<AggregationPass> {
+    fn new(operator: &SpillingNodeContext, time: &Time, partition_depth: u64) -> Result<AggregationPass> {
         let (groups, mut table) = (as_aggregate(&operator.node), GroupTable::new(&operator.node)?);
         for (call, _) in &mut table.accumulators {
-            call.update_batch(&[], &[], None, table.keys.len())?;
+            call.update_batch(&[], &[], None, table.group_keys.len())?;
         }
         let row_spec = BucketSpec {
             env: operator.context.runtime_env(),
@@ -106,18 +110,18 @@ impl AggregationPass {
     fn add_with_new_groups(&mut self, batch: &RecordBatch) -> Result<bool> {
         let timer = self.row_spec.compute_time.timer();
         self.table.add_rows(as_aggregate(&self.operator.node), batch)?;
-        if self.group_hashes.len() < self.table.keys.len() {
-            self.group_hashes.resize(self.table.keys.len(), 0);
+        if self.group_hashes.len() < self.table.group_keys.len() {
+            self.group_hashes.resize(self.table.group_keys.len(), 0);
             for (group, hash) in self.table.group_indices.iter().zip(self.key_hashes(batch)?) {
                 self.group_hashes[*group] = hash;
             }
         }
         timer.done();
-        self.try_reserve_table()
+        self.try_reserve_table_memory()
     }
 
     /// Tries to reserve memory for the table, spilling DISTINCT values if necessary.
-    fn try_reserve_table(&mut self) -> Result<bool> {
+    fn try_reserve_table_memory(&mut self) -> Result<bool> {
         if self.bytes() <= self.operator.small_hash_table_limit() {
             self.memory.resize(self.bytes());
             return Ok(true);
@@ -163,7 +167,7 @@ impl AggregationPass {
         self.table.add_rows(as_aggregate(&self.operator.node), &filter_record_batch(batch, &are_known)?)?;
         let others = filter_record_batch(batch, &not(&are_known)?)?;
         timer.done();
-        if !self.try_reserve_table()? && self.memory.try_resize(self.bytes()).is_err() {
+        if !self.try_reserve_table_memory()? && self.memory.try_resize(self.bytes()).is_err() {
             if self.bytes() > granted_bytes {
                 return resources_err!("The values that an aggregate collects do not fit in memory.");
             }

@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 /// Marks the end of a hash chain.
 const CHAIN_END: u32 = u32::MAX;
 /// The number of batches of candidate pairs that a search for matches tests before it yields to other tasks.
-const ROUNDS_PER_YIELD: usize = 16;
+const CANDIDATE_BATCHES_PER_YIELD: usize = 16;
 
 pub(super) fn is_semi_or_anti(kind: JoinType) -> bool {
     matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti | JoinType::RightSemi | JoinType::RightAnti)
@@ -231,7 +231,7 @@ impl SemiAntiJoin {
             step = (step * 2).min(BATCH_ROWS / pending.len().max(1)).max(1);
             timer.done();
             rounds += 1;
-            if rounds % ROUNDS_PER_YIELD == 0 {
+            if rounds % CANDIDATE_BATCHES_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
         }

@@ -5,7 +5,7 @@
 use super::as_join;
 use super::table::{BuildBuffer, BuildSideSize};
 use crate::spilling::buckets::{BatchStream, Bucket};
-use crate::spilling::{ExecPlanRef, OperatorContext};
+use crate::spilling::{ExecPlanRef, SpillingNodeContext};
 use arrow::array::{RecordBatch, RecordBatchOptions, new_null_array};
 use datafusion_common::{JoinType, Result};
 use datafusion_execution::memory_pool::MemoryReservation;
@@ -35,14 +35,14 @@ fn smaller_side(sides: &[Bucket; 2]) -> (usize, usize) {
 
 /// The worker of one DataFusion partition, which takes pairs of spilled buckets from a shared list and joins them.
 struct BucketJoinWorker {
-    operator: Arc<OperatorContext>,
+    operator: Arc<SpillingNodeContext>,
     pending_pairs: Arc<Mutex<Vec<BucketPair>>>,
     /// The memory for this worker's hash table. It stays reserved from one pair of buckets to the next, since the plan
     /// nodes above would otherwise take it.
     reservation: MemoryReservation,
 }
 
-impl OperatorContext {
+impl SpillingNodeContext {
     pub(super) fn join_bucket_pairs(
         self: &Arc<Self>,
         tables: Vec<Bucket>,

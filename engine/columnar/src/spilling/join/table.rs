@@ -4,7 +4,7 @@ use super::as_join;
 use super::existence::{is_semi_or_anti, semi_anti_join};
 use crate::repr::widen_to_int64;
 use crate::spilling::buckets::{BatchStream, Bucket};
-use crate::spilling::{ExecPlanRef, OperatorContext, stream_source};
+use crate::spilling::{ExecPlanRef, SpillingNodeContext, stream_source};
 use crate::views::compact_if_wasteful;
 use arrow::array::RecordBatch;
 use arrow::compute::{concat_batches, max, min};
@@ -91,7 +91,7 @@ impl BuildBuffer {
     }
 }
 
-impl OperatorContext {
+impl SpillingNodeContext {
     /// Joins each probe input with a build side whose memory has been reserved.
     pub(super) async fn join_with_table(
         &self,

@@ -21,7 +21,7 @@ use redoubt_analyze::{analyze_column_default, analyze_default, analyze_type_defa
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::{Attribute, Oid};
 use redoubt_sql::tree::{ColumnDef, DropBehavior, Expr, Ident};
 use redoubt_statement::scope::StatementScope;

@@ -4,7 +4,7 @@ use super::alter_column::column_number;
 use super::identity::identity_sequence;
 use super::new_column::column_collation;
 use super::recreate::ObjectsToRecreate;
-use super::type_compatibility::{Conversion, have_same_index_keys, required_conversion};
+use super::type_compatibility::{RequiredConversion, have_same_index_keys, required_conversion};
 use crate::ddl::sequences::sequence::redefine_sequence;
 use crate::ddl::tables::alter_table::load_relation;
 use crate::ddl::tables::rewrite::{RewriteVersions, evaluate_constant, rebuild_indexes, rewrite_table};
@@ -49,7 +49,7 @@ impl ColumnTypeChange {
         let Some(cast) = &self.conversion else { return Ok(false) };
         Ok(old.collation == new.collation
             && have_same_index_keys(scope, old.type_oid, new.type_oid)?
-            && required_conversion(scope, cast, self.attnum)? == Conversion::None)
+            && required_conversion(scope, cast, self.attnum)? == RequiredConversion::None)
     }
 }
 
@@ -126,7 +126,7 @@ fn apply_type_changes(
     let (scope, relation) = (StatementScope::current(tx)?, load_relation(tx, before.oid)?);
     let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
     let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
-    let mut needed = Conversion::None;
+    let mut needed = RequiredConversion::None;
     for ColumnTypeChange { attnum, mut new_column, conversion } in changes {
         // The same statement may have dropped the column.
         column_number(&relation, &Ident { name: new_column.name.clone(), pos: 0 })?;
@@ -140,7 +140,7 @@ fn apply_type_changes(
         if is_stored {
             needed = needed.max(required_conversion(&scope, &value, attnum)?);
         }
-        if needed == Conversion::None
+        if needed == RequiredConversion::None
             && let Some(missing) = &desc.attrs[attnum as usize - 1].missing_value
         {
             new_column.missing_value =
@@ -151,10 +151,13 @@ fn apply_type_changes(
         desc = with_column_type(&desc, attnum, &new_column);
         adopted.push((attnum, new_column, default));
     }
-    let rewrites = needed != Conversion::None;
+    let rewrites = needed != RequiredConversion::None;
     if rewrites {
-        let versions =
-            if needed == Conversion::ComputeOrCheck { RewriteVersions::Latest } else { RewriteVersions::All };
+        let versions = if needed == RequiredConversion::ComputeOrCheck {
+            RewriteVersions::Latest
+        } else {
+            RewriteVersions::All
+        };
         crate::ddl::event_trigger::fire_table_rewrite_triggers(
             tx,
             &relation,

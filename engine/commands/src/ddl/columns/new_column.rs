@@ -102,7 +102,7 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
             // DEFAULT NULL is the same as having no default.
             continue;
         }
-        scope.check_expression_types(raw, &expr)?;
+        scope.check_expression_type_usage(raw, &expr)?;
         let references = expr_references(&expr);
         let mut objects = references.objects;
         let columns = references.columns.into_iter().filter(|attnum| *attnum > 0);

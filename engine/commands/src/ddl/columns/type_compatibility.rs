@@ -20,7 +20,7 @@ const CAST_FROM_CITEXT_PREFIX: &str = "citext:citext_to_";
 
 /// The effect of a type change on a column's stored values, ordered from least to most work.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Conversion {
+pub(crate) enum RequiredConversion {
     /// The stored values can be read as the new type without change.
     None,
     /// The values stay the same, but Redoubt stores them differently under the new type. PostgreSQL needs no rewrite in
@@ -35,7 +35,7 @@ pub(crate) fn required_conversion(
     scope: &StatementScope<'_>,
     transform: &Expr,
     attnum: i16,
-) -> PgResult<Conversion> {
+) -> PgResult<RequiredConversion> {
     let stored_as = |expr: &Expr| -> PgResult<Oid> {
         let base = scope.catalog().require_type_info(base_type(scope, expr.ty().type_oid)?)?;
         Ok(if base.representation_type == 0 { base.oid } else { base.representation_type })
@@ -47,17 +47,19 @@ pub(crate) fn required_conversion(
             .is_some_and(|row| row.prosrc.starts_with(CAST_FROM_CITEXT_PREFIX)))
     };
     let (own, argument) = match transform {
-        Expr::Var(var) if var.attno == attnum => return Ok(Conversion::None),
+        Expr::Var(var) if var.attno == attnum => return Ok(RequiredConversion::None),
         // An `integer` and an `oid` are stored with different tags, as may be the types of a user's cast.
         Expr::Relabel { arg, ty, .. } if !is_constrained_domain(scope, ty.type_oid)? => {
             match redoubt_plan::relabel_keeps_datum(stored_as(arg)?, stored_as(transform)?) {
-                true => (Conversion::None, &**arg),
-                false => (Conversion::ChangeRepresentation, &**arg),
+                true => (RequiredConversion::None, &**arg),
+                false => (RequiredConversion::ChangeRepresentation, &**arg),
             }
         }
-        Expr::Call(call) if is_noop_coercion(scope, call)? => (Conversion::None, &call.args[0]),
-        Expr::Call(call) if is_from_citext(call)? => (Conversion::ChangeRepresentation, &call.args[0]),
-        _ => return Ok(Conversion::ComputeOrCheck),
+        Expr::Call(call) if is_noop_coercion(scope, call)? => (RequiredConversion::None, &call.args[0]),
+        Expr::Call(call) if is_from_citext(call)? => {
+            (RequiredConversion::ChangeRepresentation, &call.args[0])
+        }
+        _ => return Ok(RequiredConversion::ComputeOrCheck),
     };
     Ok(own.max(required_conversion(scope, argument, attnum)?))
 }
@@ -100,8 +102,11 @@ fn is_noop_coercion(scope: &StatementScope<'_>, call: &Call) -> PgResult<bool> {
 /// greater result means a finer resolution.
 fn interval_resolution(typmod: i32) -> (Option<usize>, i32) {
     /// The bit numbers of YEAR, MONTH, DAY, HOUR, MINUTE and SECOND in the high 16 bits of an interval's type modifier.
-    const FIELD_BITS: [u32; 6] = [2, 1, 3, 10, 11, 12];
-    (FIELD_BITS.iter().rposition(|bit| typmod & (1 << (16 + bit)) != 0), (typmod & 0xffff).min(MAX_PRECISION))
+    const INTERVAL_FIELD_BITS: [u32; 6] = [2, 1, 3, 10, 11, 12];
+    (
+        INTERVAL_FIELD_BITS.iter().rposition(|bit| typmod & (1 << (16 + bit)) != 0),
+        (typmod & 0xffff).min(MAX_PRECISION),
+    )
 }
 
 /// Whether a type is a domain with constraints, either its own or those of an underlying domain.

@@ -73,7 +73,7 @@ fn add_check_constraint(
     }
     let shape = table_shape(&relation);
     let expr = with_analyze_context(&scope, |context| analyze_check(&spec.expr, &shape, context))?;
-    scope.check_expression_types(&spec.expr, &expr)?;
+    scope.check_expression_type_usage(&spec.expr, &expr)?;
     let references = expr_references(&expr);
     let name = match &spec.name {
         Some(name) => name.to_string(),

@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// `pg_collation.oid` of `default`.
 const DEFAULT_COLLATION: Oid = 100;
 /// `pg_proc.oid` of `raw_array_subscript_handler`.
-const RAW_ARRAY_SUBSCRIPT: Oid = 6180;
+const RAW_ARRAY_SUBSCRIPT_HANDLER: Oid = 6180;
 
 fn invalid_definition_error(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_OBJECT_DEFINITION, message)
@@ -222,7 +222,7 @@ impl BaseTypeOptions<'_> {
                     "element type cannot be specified without a subscripting function",
                 ));
             }
-            row.typsubscript = RAW_ARRAY_SUBSCRIPT;
+            row.typsubscript = RAW_ARRAY_SUBSCRIPT_HANDLER;
         }
         Ok(())
     }

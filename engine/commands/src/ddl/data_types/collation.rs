@@ -8,7 +8,7 @@ use crate::ddl::roles::owner::check_object_owner;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgCollation, PgOpclass};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::collation::Version;
+use redoubt_functions::collation::CollatorVersion;
 use redoubt_functions::{Datum, Env, Oid, collation};
 use redoubt_sql::tree::{DefElem, ObjectName, Persistence};
 use redoubt_statement::scope::StatementScope;
@@ -45,7 +45,11 @@ pub(crate) fn create_collation(
         if !if_not_exists {
             return Err(PgError::new(code::DUPLICATE_OBJECT, message));
         }
-        crate::ddl::extension::check_may_skip(scope, redoubt_catalog::ddl::class::COLLATION, found.oid)?;
+        crate::ddl::extension::check_may_skip_existing(
+            scope,
+            redoubt_catalog::ddl::class::COLLATION,
+            found.oid,
+        )?;
         scope.tx.send_notice(code::DUPLICATE_OBJECT, format!("{message}, skipping"));
         return Ok(());
     }
@@ -62,16 +66,16 @@ pub(crate) fn create_collation(
 }
 
 /// Returns the collation version selected by `redoubt.collation_version`, if any.
-pub(crate) fn configured_version(scope: &StatementScope<'_>) -> Option<Version> {
-    Version::from_libc_name(scope.tx.settings.borrow().text(Parameter::CollationVersion))
+pub(crate) fn configured_collation_version(scope: &StatementScope<'_>) -> Option<CollatorVersion> {
+    CollatorVersion::from_libc_name(scope.tx.settings.borrow().text(Parameter::CollationVersion))
 }
 
 /// Returns the version for a new `libc` collation: the configured one, or else that of this database's built-in
 /// collations.
-fn version_for_new_collation(scope: &StatementScope<'_>) -> PgResult<Version> {
+fn version_for_new_collation(scope: &StatementScope<'_>) -> PgResult<CollatorVersion> {
     let built_in = scope.catalog().collation_by_oid(collation::EN_US_OIDS[0])?;
-    let built_in = built_in.and_then(|row| Version::from_libc_name(row.collversion.as_deref()?));
-    Ok(configured_version(scope).or(built_in).unwrap_or(Version::Glibc228))
+    let built_in = built_in.and_then(|row| CollatorVersion::from_libc_name(row.collversion.as_deref()?));
+    Ok(configured_collation_version(scope).or(built_in).unwrap_or(CollatorVersion::Glibc228))
 }
 
 pub(crate) fn refresh_collation_version(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<()> {

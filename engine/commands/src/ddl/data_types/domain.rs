@@ -142,7 +142,7 @@ fn domain_default(
     if matches!(&expr, Expr::Const { value, .. } if value.is_null()) {
         return Ok(None);
     }
-    scope.check_expression_types(raw, &expr)?;
+    scope.check_expression_type_usage(raw, &expr)?;
     objects.extend(expr_references(&expr).objects);
     let env = scope.env();
     let context = redoubt_analyze::DeparseContext {
@@ -187,7 +187,7 @@ fn add_domain_check(
         }
         other => other,
     }?;
-    scope.check_expression_types(check.expr, &expr)?;
+    scope.check_expression_type_usage(check.expr, &expr)?;
     let references = expr_references(&expr);
     let ddl = Ddl::new(scope.store(), &scope.search_path);
     let name: Arc<str> = match &check.name {

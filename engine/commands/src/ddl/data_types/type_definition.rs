@@ -117,7 +117,7 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
             // tracking.
             let ends_with_type = tx.subtransaction_depth() == 0 && tx.catalog.is_new_enum(address.object);
             if !ends_with_type && let Some(added) = scope.catalog().enum_by_label(address.object, label)? {
-                tx.catalog.record_new_label(added.oid);
+                tx.catalog.record_new_enum_label(added.oid);
             }
             Ok(())
         }

@@ -1,13 +1,13 @@
 //! The options of CREATE and ALTER DATABASE.
 
 use crate::ddl::data_types::collation::{
-    canonical_locale, configured_version, provider_code, reject_icu_rules,
+    canonical_locale, configured_collation_version, provider_code, reject_icu_rules,
 };
 use crate::options::option_boolean;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
-use redoubt_functions::collation::{Collation, Version};
+use redoubt_functions::collation::{Collation, CollatorVersion};
 use redoubt_sql::tree::{DefElem, DefValue};
 use redoubt_statement::scope::StatementScope;
 use redoubt_version::Behavior;
@@ -184,11 +184,12 @@ impl NewDatabaseOptions {
             &template.datlocale.clone().unwrap_or_default(),
             what,
         )?;
-        if is_empty && (configured_version(scope).is_some() || !has_same_collator(&row, template)?) {
-            let version = match configured_version(scope) {
-                Some(Version::Icu) => Version::Icu,
-                _ if row.datlocprovider == 'i' => Version::IcuAllTypes,
-                chosen => chosen.unwrap_or(Version::Glibc228),
+        if is_empty && (configured_collation_version(scope).is_some() || !has_same_collator(&row, template)?)
+        {
+            let version = match configured_collation_version(scope) {
+                Some(CollatorVersion::Icu) => CollatorVersion::Icu,
+                _ if row.datlocprovider == 'i' => CollatorVersion::IcuAllTypes,
+                chosen => chosen.unwrap_or(CollatorVersion::Glibc228),
             };
             row.datcollversion = Some(version.name().into());
             row.datcollversion = row.collation()?.version();
@@ -197,7 +198,7 @@ impl NewDatabaseOptions {
         if !is_empty && row.collation()?.collator != template.collation()?.collator {
             let message = "new collation version is incompatible with that of the template database";
             // Release 0.5.0 accepted any version and kept the template's sort order. It had no glibc sort orders.
-            if row.collation()?.version().as_deref() != Some(Version::Icu.name()) {
+            if row.collation()?.version().as_deref() != Some(CollatorVersion::Icu.name()) {
                 let error = PgError::new(code::INVALID_PARAMETER_VALUE, message);
                 return Err(error.hint("Use template0 as template."));
             }
@@ -251,15 +252,15 @@ pub(crate) fn built_in_collation_version(
     scope: &StatementScope<'_>,
     row: &PgDatabase,
     template: &PgDatabase,
-) -> PgResult<Option<Version>> {
+) -> PgResult<Option<CollatorVersion>> {
     if has_same_collator(row, template)? {
         return Ok(None);
     }
     let own = row.collation()?.version().filter(|_| row.datlocprovider == 'c');
     Ok(own
-        .and_then(|name| Version::from_libc_name(&name))
-        .or(configured_version(scope))
-        .or(Some(Version::Glibc228)))
+        .and_then(|name| CollatorVersion::from_libc_name(&name))
+        .or(configured_collation_version(scope))
+        .or(Some(CollatorVersion::Glibc228)))
 }
 
 /// Checks that the encoding, given by name or number, is UTF-8, the only one supported.

@@ -71,7 +71,7 @@ pub fn alter_role_set(
 
 fn check_may_set_for_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     let row = scope.tx.role_row(scope, role)?;
-    if role != scope.session_info().user_oid() || scope.catalog().has_rds_setting(role)? {
+    if role != scope.session_info().user_oid() || scope.catalog().has_rds_role_marker(role)? {
         crate::ddl::roles::role_authority::check_may_manage(scope, &row, "alter")?;
     }
     if row.rolsuper {
@@ -153,7 +153,7 @@ pub(crate) fn apply_to_settings_list(
     if let Some(value) = &value {
         known.map_or_else(
             || tx.check_custom_setting_name(name),
-            |parameter| tx.check_stored_setting(parameter, value),
+            |parameter| tx.check_setting_to_store(parameter, value),
         )?;
         tx.settings.borrow().clone().set_base_value(name, value, SettingSource::Database)?;
         crate::unknown_settings::unknown_setting_warning(name)

@@ -1,7 +1,7 @@
 //! Installs and updates extensions, installing the extensions that they require first.
 
 use super::control::{ControlParameters, check_version};
-use super::package::{ExtensionPackage, Source};
+use super::package::{ExtensionPackage, ExtensionSource};
 use super::script::{RunUtility, Script};
 use super::{
     create_and_bind_definitions, extension_address, find_installed_extension, find_owned_extension,
@@ -50,9 +50,9 @@ impl Installation<'_> {
         let scope = StatementScope::current(self.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.search_path);
         if !control.trusted && self.may_install_as_administrator(package, &control)? {
-            protect_schema(ddl, schema)?;
+            prevent_schema_replacement(ddl, schema)?;
         }
-        if let Source::Declared(extension) = package.source {
+        if let ExtensionSource::Declared(extension) = package.source {
             install_declared_objects(
                 &scope,
                 extension,
@@ -61,14 +61,14 @@ impl Installation<'_> {
             )?;
             let installed = find_owned_extension(&scope, &package.name)?;
             set_version(ddl, &installed, version)?;
-            if extension.script().is_empty() {
+            if extension.post_install_script().is_empty() {
                 return record_required_extensions(ddl, &installed, &required);
             }
             drop(scope);
             return self.run_script(package, installed.oid, None, version);
         }
         let initial = Ddl::preinstalled_extension_oid(&package.name)
-            .filter(|_| !matches!(package.source, Source::Directory(_)));
+            .filter(|_| !matches!(package.source, ExtensionSource::Directory(_)));
         let row = PgExtension {
             oid: initial.map_or_else(|| ddl.allocate_oid(), Ok)?,
             extname: package.name.as_str().into(),
@@ -100,7 +100,7 @@ impl Installation<'_> {
             PgExtension { extversion: package.implementing_version(from).into(), ..extension.clone() };
         if to == from {
             let scope = StatementScope::current(self.tx)?;
-            if let Source::Declared(built) = package.source
+            if let ExtensionSource::Declared(built) = package.source
                 && built.add_missing_members(Ddl::new(scope.store(), &scope.search_path), &before)?
             {
                 return Ok(());
@@ -114,7 +114,7 @@ impl Installation<'_> {
             .paths_from(from)
             .remove(to)
             .ok_or_else(|| package.no_path_error(Some(from), to))?;
-        if let Source::Declared(built) = package.source {
+        if let ExtensionSource::Declared(built) = package.source {
             let owner = self.resolve_script_role(package, &package.control, "update")?;
             return create_and_bind_definitions(&StatementScope::current(self.tx)?, |ddl| {
                 if *before.extversion != *package.implementing_version(to) {
@@ -209,7 +209,7 @@ impl Installation<'_> {
         package: &ExtensionPackage,
         control: &ControlParameters,
     ) -> PgResult<bool> {
-        let is_built_in = !matches!(package.source, Source::Directory(_));
+        let is_built_in = !matches!(package.source, ExtensionSource::Directory(_));
         let is_offered = control.trusted || is_built_in && package.name != "file_fdw";
         Ok(is_offered && !self.tx.session_info.is_superuser() && self.tx.is_rds_administrator()?)
     }
@@ -244,7 +244,7 @@ impl Installation<'_> {
 
 /// Prevents a schema from being replaced while an extension script that runs as a superuser refers to it by name. This
 /// function updates the schema's catalog row, which blocks concurrent changes by the schema's owner.
-fn protect_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
+fn prevent_schema_replacement(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
     ddl.update_by_oid::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
     // In a search path, `$user` refers to a different schema.
     if &*ddl.catalog_view().row_by_oid::<PgNamespace>(schema)?.nspname == "$user" {

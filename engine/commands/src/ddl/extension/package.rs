@@ -19,13 +19,13 @@ pub struct ExtensionPackage {
     pub control: ControlParameters,
     /// The available versions and update scripts.
     pub versions: Versions,
-    pub(super) source: Source,
+    pub(super) source: ExtensionSource,
     /// Maps each accepted version name to the version that implements it. See
     /// [`ExtensionPackage::implementing_version`].
     version_aliases: Vec<(String, String)>,
 }
 
-pub(super) enum Source {
+pub(super) enum ExtensionSource {
     /// A built-in extension whose objects are declared in Rust code.
     Declared(&'static Extension),
     /// A built-in extension defined by an SQL script.
@@ -70,7 +70,7 @@ impl ExtensionPackage {
                 name: name.into(),
                 control,
                 versions,
-                source: Source::Directory(directory),
+                source: ExtensionSource::Directory(directory),
                 version_aliases: Vec::new(),
             });
         }
@@ -113,7 +113,7 @@ impl ExtensionPackage {
     /// # Errors
     /// Fails if its secondary control file cannot be read.
     pub fn control_for_version(&self, version: &str) -> PgResult<ControlParameters> {
-        let Source::Directory(directory) = &self.source else { return Ok(self.control.clone()) };
+        let ExtensionSource::Directory(directory) = &self.source else { return Ok(self.control.clone()) };
         let file = directory.join(format!("{}--{version}.control", self.name));
         Ok(read_control(self.control.clone(), &file, ControlFileKind::Secondary)?
             .unwrap_or_else(|| self.control.clone()))
@@ -133,9 +133,9 @@ impl ExtensionPackage {
     /// Returns a script's text, without the `\echo` lines meant for psql.
     pub(super) fn read_script(&self, name: &str, control: &ControlParameters) -> PgResult<String> {
         let file = match &self.source {
-            Source::Declared(built) => return Ok(built.script()),
-            Source::Script(built) => return Ok(built.script_for_file(name).into()),
-            Source::Directory(directory) => directory.join(name),
+            ExtensionSource::Declared(built) => return Ok(built.post_install_script()),
+            ExtensionSource::Script(built) => return Ok(built.script_for_file(name).into()),
+            ExtensionSource::Directory(directory) => directory.join(name),
         };
         let bytes = std::fs::read(&file).map_err(|error| read_error(&file, &error))?;
         let text = control
@@ -162,10 +162,10 @@ impl ExtensionPackage {
     pub(super) fn no_path_error(&self, from: Option<&str>, to: &str) -> PgError {
         let name = &self.name;
         let message = match (&self.source, from) {
-            (Source::Directory(_), Some(from)) => {
+            (ExtensionSource::Directory(_), Some(from)) => {
                 format!("extension \"{name}\" has no update path from version \"{from}\" to version \"{to}\"")
             }
-            (Source::Directory(_), None) => {
+            (ExtensionSource::Directory(_), None) => {
                 format!(
                     "extension \"{name}\" has no installation script nor update path for version \"{to}\""
                 )
@@ -180,22 +180,22 @@ impl ExtensionPackage {
     }
 }
 
-fn find_built_in(name: &str) -> PgResult<Option<(ControlParameters, Source)>> {
+fn find_built_in(name: &str) -> PgResult<Option<(ControlParameters, ExtensionSource)>> {
     if let Some(found) = SCRIPTED_EXTENSIONS.iter().find(|one| one.name == name) {
         let control =
             ControlParameters::DEFAULT.apply_file(found.control_file, name, ControlFileKind::Primary)?;
-        return Ok(Some((control, Source::Script(found))));
+        return Ok(Some((control, ExtensionSource::Script(found))));
     }
     Ok(Extension::by_name(name).map(|found| {
         let control = ControlParameters {
             default_version: Some(found.version.into()),
             comment: Some(found.comment.into()),
-            relocatable: found.script().is_empty(),
+            relocatable: found.post_install_script().is_empty(),
             requires: found.required_extensions().iter().map(ToString::to_string).collect(),
             trusted: found.trusted,
             ..ControlParameters::DEFAULT
         };
-        (control, Source::Declared(found))
+        (control, ExtensionSource::Declared(found))
     }))
 }
 

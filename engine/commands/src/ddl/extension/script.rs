@@ -23,7 +23,7 @@ const UNQUOTABLE_CHARS: &str = "\"$'\\";
 
 /// A script with its placeholders filled in.
 pub(super) struct Script {
-    file: String,
+    file_name: String,
     text: String,
     extension: Oid,
     search_path: String,
@@ -32,7 +32,7 @@ pub(super) struct Script {
 impl Script {
     pub(super) fn new(
         scope: &StatementScope<'_>,
-        (file, mut text): (String, String),
+        (file_name, mut text): (String, String),
         extension: &PgExtension,
         required: &[PgExtension],
     ) -> PgResult<Script> {
@@ -61,7 +61,7 @@ impl Script {
         for other in required.iter().filter(|other| other.extnamespace != PG_CATALOG) {
             path.push(quote_identifier(&schema_of(other)?.nspname));
         }
-        Ok(Script { file, text, extension: extension.oid, search_path: path.join(", ") + ", pg_temp" })
+        Ok(Script { file_name, text, extension: extension.oid, search_path: path.join(", ") + ", pg_temp" })
     }
 
     pub(super) fn run(&self, tx: Transaction<'_>, run_utility: RunUtility<'_>) -> PgResult<()> {
@@ -126,7 +126,7 @@ impl Script {
         let before = self.text.bytes().take(error.fields().position.unwrap_or(statement_at));
         let line = 1 + before.filter(|byte| *byte == b'\n').count();
         let error = if error.fields().position.is_some() { without_position(error) } else { error };
-        error.context(format!("extension script file \"{}\", near line {line}", self.file))
+        error.context(format!("extension script file \"{}\", near line {line}", self.file_name))
     }
 }
 

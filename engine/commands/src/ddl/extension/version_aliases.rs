@@ -4,7 +4,7 @@
 
 /// The oldest accepted version of each extension, which is the oldest that PostgreSQL can install. For
 /// `pg_stat_statements` it is instead the first version with the current column names.
-const OLDEST_VERSIONS: &[(&str, &str)] = &[
+const OLDEST_ACCEPTED_VERSIONS: &[(&str, &str)] = &[
     ("amcheck", "1.0"),
     ("aws_commons", "1.0"),
     ("aws_s3", "1.0"),
@@ -28,8 +28,10 @@ const OLDEST_VERSIONS: &[(&str, &str)] = &[
 /// `built` lists the versions that Redoubt implements.
 pub(super) fn all_versions(extension: &str, built: &[&str]) -> Vec<(String, String)> {
     let minor = |version: &str| version.strip_prefix("1.")?.parse::<u32>().ok();
-    let mut next =
-        OLDEST_VERSIONS.iter().find(|(name, _)| *name == extension).and_then(|(_, version)| minor(version));
+    let mut next = OLDEST_ACCEPTED_VERSIONS
+        .iter()
+        .find(|(name, _)| *name == extension)
+        .and_then(|(_, version)| minor(version));
     let mut all = Vec::new();
     for &version in built {
         let before = next.zip(minor(version)).into_iter().flat_map(|(from, to)| from..to);

@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 pub(crate) struct BuildEntry {
     /// The key's first eight bytes as a big-endian number, which decides most comparisons.
     key_prefix: u64,
-    bytes: SmallVec<[u8; 16]>,
+    key_and_payload: SmallVec<[u8; 16]>,
     key_len: u32,
     pub tid: Tid,
     pub is_live: bool,
@@ -71,18 +71,18 @@ impl BuildEntry {
     }
 
     fn from_bytes(
-        bytes: SmallVec<[u8; 16]>,
+        key_and_payload: SmallVec<[u8; 16]>,
         key_bytes: usize,
         tid: Tid,
         (is_live, has_null): (bool, bool),
     ) -> Self {
         let mut first = [0; 8];
         let shared = key_bytes.min(8);
-        first[..shared].copy_from_slice(&bytes[..shared]);
+        first[..shared].copy_from_slice(&key_and_payload[..shared]);
         // Longer keys have already been rejected, so the cast cannot truncate.
         BuildEntry {
             key_prefix: u64::from_be_bytes(first),
-            bytes,
+            key_and_payload,
             key_len: key_bytes as u32,
             tid,
             is_live,
@@ -91,11 +91,11 @@ impl BuildEntry {
     }
 
     pub(crate) fn key(&self) -> &[u8] {
-        &self.bytes[..self.key_len as usize]
+        &self.key_and_payload[..self.key_len as usize]
     }
 
     pub(crate) fn payload(&self) -> &[u8] {
-        &self.bytes[self.key_len as usize..]
+        &self.key_and_payload[self.key_len as usize..]
     }
 
     /// Compares in B-tree order: by key, then by TID.
@@ -150,7 +150,7 @@ impl Sortable for BuildEntry {
         out.extend(self.tid.slot.to_le_bytes());
         out.extend([u8::from(self.is_live), u8::from(self.has_null)]);
         out.extend(self.key_len.to_le_bytes());
-        out.extend_from_slice(&self.bytes);
+        out.extend_from_slice(&self.key_and_payload);
         Ok(())
     }
 
@@ -169,6 +169,10 @@ impl Sortable for BuildEntry {
     fn memory_bytes(&self) -> usize {
         /// The allocator's overhead per allocation.
         const ALLOCATION_OVERHEAD_BYTES: usize = 16;
-        if self.bytes.spilled() { ALLOCATION_OVERHEAD_BYTES + self.bytes.len() } else { 0 }
+        if self.key_and_payload.spilled() {
+            ALLOCATION_OVERHEAD_BYTES + self.key_and_payload.len()
+        } else {
+            0
+        }
     }
 }

@@ -18,7 +18,7 @@ use redoubt_access::{
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, ExternalSort, OpenTable, Relations, find_conflicting_row};
+use redoubt_exec::{ExecContext, ExternalSort, OpenTable, SessionInterface, find_conflicting_row};
 use redoubt_functions::Oid;
 use redoubt_functions::brin::BrinLayout;
 use redoubt_plan::metadata::{IndexForm, IndexInfo, PlannerContext, PlannerSettings};
@@ -122,7 +122,7 @@ fn add_index_entries(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode
             }
         };
         if !keys.index_info.exclusion_operators.is_empty() {
-            let table = scope.open(keys.key_builder.table)?;
+            let table = scope.open(keys.key_builder.table_oid)?;
             let rows = RowVersionScan::new(table.heap.clone(), tx.txn());
             check_exclusion(ctx, &table, rows, &mut keys.key_builder)?;
         }

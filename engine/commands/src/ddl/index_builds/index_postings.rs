@@ -16,7 +16,7 @@ const MEMORY_EXPANSION_FACTOR: usize = 16;
 
 /// Builds a GIN index's posting lists. It buffers rows, in TID order, until their keys are extracted.
 pub(crate) struct PostingListBuilder {
-    classes: Arc<[&'static dyn GinClass]>,
+    opclasses: Arc<[&'static dyn GinClass]>,
     workers: WorkerCount,
     rows: Vec<(Tid, Vec<Datum>)>,
     buffered_bytes: usize,
@@ -25,12 +25,12 @@ pub(crate) struct PostingListBuilder {
 
 impl PostingListBuilder {
     pub(crate) fn new(
-        classes: Arc<[&'static dyn GinClass]>,
+        opclasses: Arc<[&'static dyn GinClass]>,
         workers: WorkerCount,
         memory_bytes: usize,
     ) -> Self {
         let limit_bytes = (memory_bytes / MEMORY_EXPANSION_FACTOR).min(MAX_BYTES_PER_TASK * (workers.0 + 1));
-        Self { classes, workers, rows: Vec::new(), buffered_bytes: 0, limit_bytes }
+        Self { opclasses, workers, rows: Vec::new(), buffered_bytes: 0, limit_bytes }
     }
 
     /// Buffers a row, and flushes the buffer into the sort if it is full. Returns the number of index entries flushed.
@@ -51,8 +51,11 @@ impl PostingListBuilder {
     pub(crate) fn flush(&mut self, sort: &mut ExternalSort<BuildEntry>) -> PgResult<usize> {
         let tasks = self.rows.chunks(self.rows.len().div_ceil(self.workers.0 + 1).max(1));
         let mut entries = 0;
-        for pair in
-            self.workers.map(tasks, |rows| build_posting_lists(&self.classes, rows))?.into_iter().flatten()
+        for pair in self
+            .workers
+            .parallel_map(tasks, |rows| build_posting_lists(&self.opclasses, rows))?
+            .into_iter()
+            .flatten()
         {
             entries += pair.entries(true).count();
             sort.push(pair, &mut BuildEntry::try_compare)?;

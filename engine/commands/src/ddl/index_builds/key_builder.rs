@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Computes an index's keys from table rows.
 pub(crate) struct IndexKeyBuilder {
-    pub(super) table: Oid,
+    pub(super) table_oid: Oid,
     pub(super) index: Arc<IndexInfo>,
     desc: TupleDesc,
     /// The number of leading table columns to deform; the later ones are not needed.
@@ -23,7 +23,7 @@ pub(crate) struct IndexKeyBuilder {
     predicate: Option<RowEvaluator>,
     /// Evaluates the expression columns. It is separate from the predicate because it may fail for rows that the
     /// predicate excludes.
-    evaluator: Option<RowEvaluator>,
+    expression_evaluator: Option<RowEvaluator>,
     row: Vec<Datum>,
 }
 
@@ -38,18 +38,18 @@ impl IndexKeyBuilder {
             (!exprs.is_empty())
                 .then(|| compile_row_program(exprs, &table.desc, planner).map(RowEvaluator::new))
         });
-        let (evaluator, predicate) = (evaluator.transpose()?, predicate.transpose()?);
+        let (expression_evaluator, predicate) = (evaluator.transpose()?, predicate.transpose()?);
         let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
         let deformed_column_count =
-            if evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
+            if expression_evaluator.is_some() || predicate.is_some() { table.desc.len() } else { last };
         let desc = table.desc.clone();
         Ok(IndexKeyBuilder {
-            table: table.oid,
+            table_oid: table.oid,
             index,
             desc,
             deformed_column_count,
             predicate,
-            evaluator,
+            expression_evaluator,
             row: Vec::new(),
         })
     }
@@ -80,13 +80,13 @@ impl IndexKeyBuilder {
         if !self.load_row(ctx, tuple)? {
             return Ok(None);
         }
-        let IndexKeyBuilder { index, evaluator, row, .. } = self;
-        encode_key(index, ctx.env, column_values(index, evaluator.as_ref(), row), out)
+        let IndexKeyBuilder { index, expression_evaluator, row, .. } = self;
+        encode_key(index, ctx.env, column_values(index, expression_evaluator.as_ref(), row), out)
     }
 
     /// Encodes the index payload of the row whose key was computed most recently.
     pub(crate) fn encode_payload(&self, key: &[u8], out: &mut Vec<u8>) -> PgResult<()> {
-        let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
+        let values = column_values(&self.index, self.expression_evaluator.as_ref(), &self.row);
         encode_payload(&self.index, values, key, out)
     }
 
@@ -100,7 +100,7 @@ impl IndexKeyBuilder {
                 return Ok(false);
             }
         }
-        let Some(evaluator) = &mut self.evaluator else { return Ok(true) };
+        let Some(evaluator) = &mut self.expression_evaluator else { return Ok(true) };
         evaluator.evaluate(ctx, &self.row).map(|_| true)
     }
 
@@ -113,16 +113,16 @@ impl IndexKeyBuilder {
         if !self.load_row(ctx, tuple)? {
             return Ok(None);
         }
-        Ok(Some(column_values(&self.index, self.evaluator.as_ref(), &self.row).cloned().collect()))
+        Ok(Some(column_values(&self.index, self.expression_evaluator.as_ref(), &self.row).cloned().collect()))
     }
 
     /// Formats a row's key as `(a, b)=(1, 2)`.
     pub(super) fn format_key(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
         self.load_row(ctx, tuple)?;
-        let IndexKeyBuilder { index, evaluator, row, desc, .. } = self;
+        let IndexKeyBuilder { index, expression_evaluator, row, desc, .. } = self;
         let (mut names, mut texts) = (Vec::new(), Vec::new());
         let columns = index.columns[..index.key_column_count].iter();
-        for (column, value) in columns.zip(column_values(index, evaluator.as_ref(), row)) {
+        for (column, value) in columns.zip(column_values(index, expression_evaluator.as_ref(), row)) {
             names.push(match &column.expr_text {
                 Some(text) => text.to_string(),
                 None => redoubt_catalog::names::quote_identifier(&desc.attrs[column.attno as usize - 1].name),

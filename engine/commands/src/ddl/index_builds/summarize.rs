@@ -6,7 +6,7 @@ use redoubt_access::{Brin, RowVersionScan};
 use redoubt_buffer::RelNode;
 use redoubt_catalog::Index;
 use redoubt_error::PgResult;
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_plan::metadata::IndexForm;
 use redoubt_plan::{CatalogReader, PlanCatalog};
 use redoubt_statement::scope::StatementScope;

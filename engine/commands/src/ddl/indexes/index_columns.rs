@@ -58,9 +58,9 @@ impl IndexColumns {
             let shape = table_shape(table);
             let expr =
                 with_analyze_context(scope, |context| analyze_index_predicate(condition, &shape, context))?;
-            scope.check_expression_types(condition, &expr)?;
+            scope.check_expression_type_usage(condition, &expr)?;
             warn_if_cast_can_vary(scope, condition, &expr)?;
-            index.references.add(expr_references(&expr));
+            index.references.merge_from(expr_references(&expr));
             index.predicate = Some(expression_to_stored(scope, &expr)?);
         }
         for element in &create.columns {
@@ -178,9 +178,9 @@ impl IndexColumns {
             let name = table.desc.attrs[var.attno as usize - 1].name.clone();
             return Ok(KeySource { name, attnum: var.attno, expression: None, ty });
         }
-        scope.check_expression_types(&element.expr, &expr)?;
+        scope.check_expression_type_usage(&element.expr, &expr)?;
         warn_if_cast_can_vary(scope, &element.expr, &expr)?;
-        self.references.add(expr_references(&expr));
+        self.references.merge_from(expr_references(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
         if scope.tx.rejects_leniency(Leniency::PseudoTypeIndexKeys)
             && !matches!(element.expr, ast::Expr::Stored(_))

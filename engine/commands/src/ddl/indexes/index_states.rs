@@ -46,7 +46,7 @@ enum IndexState {
 }
 
 #[derive(Clone, Copy)]
-enum Step<'a> {
+enum ConcurrentStep<'a> {
     RaiseState(IndexState),
     /// Moves the index back to this state, unless a failed command has already left it in an earlier one.
     LowerState(IndexState),
@@ -55,28 +55,28 @@ enum Step<'a> {
     /// Commits, then waits for all transactions that use the table, including those on reader instances. The value is
     /// the phase shown in `pg_stat_progress_create_index`.
     WaitForAllTransactions(u32),
-    Fill(FillMode),
+    FillIndex(FillMode),
     SwapStorage(&'a Index),
-    Remove,
+    RemoveIndex,
 }
 
 impl<'a> ConcurrentOperation<'a> {
-    fn steps(self) -> Vec<Step<'a>> {
+    fn steps(self) -> Vec<ConcurrentStep<'a>> {
         let build = |fill| {
             [
-                Step::WaitForWriters,
-                Step::RaiseState(IndexState::Ready),
-                Step::WaitForWriters,
-                Step::Fill(fill),
-                Step::RaiseState(IndexState::Valid),
+                ConcurrentStep::WaitForWriters,
+                ConcurrentStep::RaiseState(IndexState::Ready),
+                ConcurrentStep::WaitForWriters,
+                ConcurrentStep::FillIndex(fill),
+                ConcurrentStep::RaiseState(IndexState::Valid),
             ]
         };
         let retire = [
-            Step::LowerState(IndexState::Ready),
-            Step::WaitForAllTransactions(PHASE_WAITING_TO_MARK_DEAD),
-            Step::LowerState(IndexState::Dead),
-            Step::WaitForAllTransactions(PHASE_WAITING_TO_DROP),
-            Step::Remove,
+            ConcurrentStep::LowerState(IndexState::Ready),
+            ConcurrentStep::WaitForAllTransactions(PHASE_WAITING_TO_MARK_DEAD),
+            ConcurrentStep::LowerState(IndexState::Dead),
+            ConcurrentStep::WaitForAllTransactions(PHASE_WAITING_TO_DROP),
+            ConcurrentStep::RemoveIndex,
         ];
         match self {
             ConcurrentOperation::Create => build(FillMode::MissingForNewSnapshot).into(),
@@ -89,7 +89,7 @@ impl<'a> ConcurrentOperation<'a> {
                 } else {
                     FillMode::MissingForNewSnapshot
                 };
-                [&build(fill)[..], &[Step::SwapStorage(old)], &retire].concat()
+                [&build(fill)[..], &[ConcurrentStep::SwapStorage(old)], &retire].concat()
             }
             ConcurrentOperation::Drop => retire.into(),
         }
@@ -116,7 +116,7 @@ impl IndexState {
 pub(crate) struct SessionTableLock {
     engine: Arc<Engine>,
     backend: Arc<Backend>,
-    table: Oid,
+    table_oid: Oid,
     tag: LockTag,
 }
 
@@ -131,7 +131,7 @@ impl SessionTableLock {
             LockScope::Session,
             LockWait::Block,
         )?;
-        Ok(SessionTableLock { engine, backend, table: table.oid, tag })
+        Ok(SessionTableLock { engine, backend, table_oid: table.oid, tag })
     }
 
     /// Runs all steps of a CONCURRENTLY operation on one of the table's indexes, and leaves the last transaction open.
@@ -145,19 +145,28 @@ impl SessionTableLock {
         operation.steps().into_iter().try_for_each(|step| self.run_step(steps, index, step))
     }
 
-    fn run_step(&self, steps: &mut dyn TransactionSteps, index: Oid, step: Step<'_>) -> PgResult<()> {
+    fn run_step(
+        &self,
+        steps: &mut dyn TransactionSteps,
+        index: Oid,
+        step: ConcurrentStep<'_>,
+    ) -> PgResult<()> {
         match step {
-            Step::RaiseState(state) => update_index_row(steps.tx(), index, |row| state.write_flags(row)),
-            Step::LowerState(state) => update_index_row(steps.tx(), index, |row| {
+            ConcurrentStep::RaiseState(state) => {
+                update_index_row(steps.tx(), index, |row| state.write_flags(row))
+            }
+            ConcurrentStep::LowerState(state) => update_index_row(steps.tx(), index, |row| {
                 state.min(IndexState::from_row(row)).write_flags(row)
             }),
-            Step::WaitForWriters => self.commit_and_wait(steps, LockMode::Share, PHASE_WAITING_FOR_WRITERS),
-            Step::WaitForAllTransactions(phase) => {
+            ConcurrentStep::WaitForWriters => {
+                self.commit_and_wait(steps, LockMode::Share, PHASE_WAITING_FOR_WRITERS)
+            }
+            ConcurrentStep::WaitForAllTransactions(phase) => {
                 self.commit_and_wait(steps, LockMode::AccessExclusive, phase)
             }
-            Step::Fill(fill) => self.add_entries(steps, index, fill),
-            Step::SwapStorage(old) => swap_storage(steps.tx(), old, index),
-            Step::Remove => self.drop_index(steps.tx(), index),
+            ConcurrentStep::FillIndex(fill) => self.add_entries(steps, index, fill),
+            ConcurrentStep::SwapStorage(old) => swap_storage(steps.tx(), old, index),
+            ConcurrentStep::RemoveIndex => self.drop_index(steps.tx(), index),
         }
     }
 
@@ -165,11 +174,11 @@ impl SessionTableLock {
         self.backend.progress.set(ProgressParam::INDEX_PHASE, phase);
         steps.commit()?;
         steps.tx().ensure_transaction()?;
-        wait_for_lockers(steps.tx(), self.table, mode)
+        wait_for_lockers(steps.tx(), self.table_oid, mode)
     }
 
     fn add_entries(&self, steps: &mut dyn TransactionSteps, index: Oid, fill: FillMode) -> PgResult<()> {
-        let Err(error) = fill_index(steps.tx(), self.table, index, fill) else {
+        let Err(error) = fill_index(steps.tx(), self.table_oid, index, fill) else {
             return update_index_row(steps.tx(), index, |row| {
                 row.indcheckxmin |= fill == FillMode::MissingForNewSnapshot
             });
@@ -177,7 +186,7 @@ impl SessionTableLock {
         // The build failed. Lower the state so that writers no longer maintain the index or fail because of it.
         steps.abort();
         steps.tx().ensure_transaction()?;
-        self.run_step(steps, index, Step::LowerState(IndexState::Live))?;
+        self.run_step(steps, index, ConcurrentStep::LowerState(IndexState::Live))?;
         steps.commit()?;
         Err(error)
     }

@@ -8,7 +8,7 @@ mod members;
 use crate::ddl::creation_target;
 use crate::ddl::data_types::collation;
 use crate::ddl::routines::function_parameters::resolve_type_oid;
-use members::Family;
+use members::OperatorFamily;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectDependencies, class};
 use redoubt_catalog::rows::{PgOpclass, PgOpfamily};
 use redoubt_catalog::{BTREE, HASH, IndexMethod};
@@ -168,14 +168,17 @@ pub(crate) fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgRes
     }
 }
 
-fn family_to_alter<'a, 's>(scope: &'a StatementScope<'s>, target: &'a ObjectRef) -> PgResult<Family<'a, 's>> {
+fn family_to_alter<'a, 's>(
+    scope: &'a StatementScope<'s>,
+    target: &'a ObjectRef,
+) -> PgResult<OperatorFamily<'a, 's>> {
     let method = resolve_method(scope, target)?;
     if let Some(schema) = scope.resolve_schema_qualifier(&target.name)? {
         scope.check_schema_usage(schema)?;
     }
     let oid = find_by_name(scope, class::OPFAMILY, method, &target.name)?;
     check_superuser(scope, "alter an operator family")?;
-    Ok(Family { scope, oid, name: &target.name, method, new_class: None })
+    Ok(OperatorFamily { scope, oid, name: &target.name, method, new_class: None })
 }
 
 fn create_family(
@@ -260,7 +263,7 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
         oid,
         &ObjectDependencies { namespace, owner, normal, automatic, internal_owner: None },
     )?;
-    Family {
+    OperatorFamily {
         scope,
         oid: family,
         name: create.family.as_ref().unwrap_or(name),
@@ -293,5 +296,5 @@ fn has_non_default_equality(scope: &StatementScope<'_>, class: &PgOpclass) -> Pg
 }
 
 fn is_natively_implemented(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
-    scope.catalog().is_native_family(class.opcmethod, class.opcfamily, class.opcintype)
+    scope.catalog().family_uses_builtin_support_fn(class.opcmethod, class.opcfamily, class.opcintype)
 }

@@ -85,7 +85,7 @@ pub fn execute_object_statement(tx: Transaction<'_>, statement: &ObjectStatement
     }
 }
 
-const OBJECT_CATALOGS: &[(ObjectType, Oid)] = &[
+const CATALOG_BY_OBJECT_TYPE: &[(ObjectType, Oid)] = &[
     (ObjectType::AccessMethod, class::ACCESS_METHOD),
     (ObjectType::Conversion, class::CONVERSION),
     (ObjectType::EventTrigger, class::EVENT_TRIGGER),
@@ -102,7 +102,7 @@ const OBJECT_CATALOGS: &[(ObjectType, Oid)] = &[
 ];
 
 pub(crate) fn catalog_for_object_type(object: ObjectType) -> Option<Oid> {
-    OBJECT_CATALOGS.iter().find(|(kind, _)| *kind == object).map(|(_, class)| *class)
+    CATALOG_BY_OBJECT_TYPE.iter().find(|(kind, _)| *kind == object).map(|(_, class)| *class)
 }
 
 pub(crate) fn find_named_object(
@@ -149,7 +149,7 @@ pub(crate) fn check_name_available(
         return Ok(true);
     };
     if may_skip {
-        crate::ddl::extension::check_may_skip(scope, class, found)?;
+        crate::ddl::extension::check_may_skip_existing(scope, class, found)?;
     }
     let error = PgError::new(code::DUPLICATE_OBJECT, format!("{word} \"{}\" already exists", name.name));
     skip_with_notice(scope.tx, may_skip, Err(error)).map(|()| false)
@@ -202,7 +202,7 @@ pub(crate) fn object_owner_info(
         let table = scope.relation(catalog.row_by_oid::<PgRewrite>(address.object)?.ev_class)?;
         return Ok(Some((table.owner, 0, format!("relation {}", table.name))));
     }
-    if OBJECT_CATALOGS.iter().all(|(_, class)| *class != address.class) {
+    if CATALOG_BY_OBJECT_TYPE.iter().all(|(_, class)| *class != address.class) {
         return Ok(None);
     }
     // Only superusers may change objects that have no owner.

@@ -196,7 +196,7 @@ pub(crate) fn check_default_partition(
     // Wait for transactions that have inserted rows which now belong elsewhere, and block new ones.
     tx.lock_relation(&scope, default.oid, LockMode::AccessExclusive)?;
     let tree = crate::ddl::tables::inheritance::lock_descendants(tx, default.oid, LockMode::AccessExclusive)?;
-    tx.record_narrowed_partitions(&Vec::from_iter(tree.iter().map(|(oid, _)| *oid)));
+    tx.record_shrunk_default_partitions(&Vec::from_iter(tree.iter().map(|(oid, _)| *oid)));
     drop(scope);
     check_rows_within_bound(tx, default, |leaf| {
         let name = if names_leaf { leaf } else { &default.name };

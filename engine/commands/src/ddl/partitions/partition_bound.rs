@@ -127,7 +127,8 @@ fn evaluate_bound_value(
     let value = with_analyze_context(scope, |context| analyze_partition_value(raw, target, context))?;
     let Some(value) = value else {
         let name = scope.catalog().format_type(column.type_oid, None, &scope.search_path)?;
-        let message = format!("specified value cannot be cast to type {name} for column \"{}\"", column.text);
+        let message =
+            format!("specified value cannot be cast to type {name} for column \"{}\"", column.display_name);
         return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(raw.location())));
     };
     evaluate_constant(scope, &value)

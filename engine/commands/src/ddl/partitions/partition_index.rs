@@ -288,7 +288,7 @@ pub(crate) fn check_key_covers_partition_key(
             let message = "unique constraint on partitioned table must include all partitioning columns";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(format!(
                 "{word} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
-                table.name, column.text
+                table.name, column.display_name
             )));
         };
         let Some(operator) = exclusion_operators.map(|operators| operators[at]) else { continue };
@@ -305,7 +305,7 @@ pub(crate) fn check_key_covers_partition_key(
                 scope.catalog().operator_by_oid(operator)?.map(|row| row.oprname.clone()).unwrap_or_default();
             let message = format!(
                 "cannot match partition key to index on column \"{}\" using non-equal operator \"{name}\"",
-                column.text
+                column.display_name
             );
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }

@@ -93,7 +93,7 @@ pub(crate) fn set_partition_key(tx: Transaction<'_>, table: Oid, spec: &Partitio
         ddl.record_dependency(column, ObjectAddress::relation(table), DependencyKind::Internal)?;
     }
     ddl.record_dependencies(ObjectAddress::relation(table), &objects, DependencyKind::Normal)?;
-    crate::ddl::upgrades::older_formats::choose_partition_hash(tx, table)
+    crate::ddl::upgrades::older_formats::choose_jsonb_partition_hash(tx, table)
 }
 
 /// Rejects a change to a column that is part of the table's partition key.
@@ -132,7 +132,7 @@ fn comparison_function_address(
     let (catalog, input) = (scope.catalog(), opclass.opcintype);
     if opclass.opcmethod != BTREE
         || redoubt_version::is_built_in(opclass.oid)
-        || catalog.is_native_family(BTREE, opclass.opcfamily, input)?
+        || catalog.family_uses_builtin_support_fn(BTREE, opclass.opcfamily, input)?
     {
         return Ok(None);
     }

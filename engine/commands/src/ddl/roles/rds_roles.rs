@@ -84,7 +84,7 @@ pub(super) fn check_no_privilege_escalation(
 /// Checks the RDS restrictions for ALTER ROLE and DROP ROLE. Only a superuser may change the RDS roles themselves,
 /// because removing `rds_superuser` would also remove its restrictions.
 pub(super) fn check_may_change_role(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
-    if !scope.session_info().is_superuser() && scope.catalog().has_rds_setting(role.oid)? {
+    if !scope.session_info().is_superuser() && scope.catalog().has_rds_role_marker(role.oid)? {
         let who_may = format!("the SUPERUSER attribute may {verb} the roles of RDS");
         return Err(action_denied_error(&format!("{verb} role \"{}\"", role.rolname), &who_may));
     }

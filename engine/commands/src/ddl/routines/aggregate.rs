@@ -1,7 +1,7 @@
 //! CREATE AGGREGATE (PostgreSQL's `DefineAggregate` and `AggregateCreate`).
 
 use super::create_function::{INTERNAL_LANGUAGE, check_may_replace, new_proc_row};
-use super::function_parameters::{Parameters, format_type_list, invalid_function_definition};
+use super::function_parameters::{RoutineSignature, format_type_list, invalid_function_definition};
 use super::operator::find_exact_operator;
 use crate::ddl::creation_target;
 use crate::ddl::objects::definition::DefinitionAttributes;
@@ -70,8 +70,8 @@ impl AggregateArguments {
 #[derive(Default)]
 struct AggregateFunctions {
     transition: Oid,
-    inverse: Oid,
-    finalizer: Oid,
+    inverse_transition: Oid,
+    final_function: Oid,
     result_type: Oid,
 }
 
@@ -133,7 +133,7 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
         aggkind: arguments.kind,
         aggnumdirectargs: arguments.direct_count as i16,
         aggtransfn: plain.transition,
-        aggfinalfn: plain.finalizer,
+        aggfinalfn: plain.final_function,
         aggcombinefn: combine_function(&scope, &definition, state)?,
         aggserialfn: serialization_function(
             &scope,
@@ -150,8 +150,8 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
             types::INTERNAL,
         )?,
         aggmtransfn: second.transition,
-        aggminvtransfn: second.inverse,
-        aggmfinalfn: second.finalizer,
+        aggminvtransfn: second.inverse_transition,
+        aggmfinalfn: second.final_function,
         aggfinalextra: definition.boolean("finalfunc_extra")?,
         aggmfinalextra: definition.boolean("mfinalfunc_extra")?,
         aggfinalmodify: modify("finalfunc_modify")?,
@@ -198,7 +198,7 @@ fn aggregate_parameters(
     scope: &StatementScope<'_>,
     create: &CreateAggregate,
     definition: &DefinitionAttributes<'_>,
-) -> PgResult<Parameters> {
+) -> PgResult<RoutineSignature> {
     let Some(params) = &create.params else {
         let Some(base) = definition.text("basetype")? else {
             return Err(invalid_function_definition("aggregate input type must be specified"));
@@ -207,7 +207,7 @@ fn aggregate_parameters(
             true => Vec::new(),
             false => definition.resolve_type("basetype", scope)?.into_iter().collect(),
         };
-        return Ok(Parameters { input_types, ..Parameters::default() });
+        return Ok(RoutineSignature { input_types, ..RoutineSignature::default() });
     };
     if definition.get("basetype").is_some() {
         return Err(invalid_function_definition(
@@ -232,7 +232,7 @@ fn aggregate_parameters(
         options: Vec::new(),
         sql_body: None,
     };
-    Parameters::read(&like, scope)
+    RoutineSignature::read(&like, scope)
 }
 
 fn state_type(
@@ -386,7 +386,7 @@ fn resolve_functions(
             let message = "strictness of aggregate's forward and inverse transition functions must match";
             return Err(invalid_function_definition(message));
         }
-        way.inverse = inverse.proc.oid;
+        way.inverse_transition = inverse.proc.oid;
     }
     if let Some(name) = named("finalfunc")? {
         let extra = definition.boolean(&format!("{prefix}finalfunc_extra"))?;
@@ -397,7 +397,7 @@ fn resolve_functions(
                 "final function with extra arguments must not be declared STRICT",
             ));
         }
-        (way.finalizer, way.result_type) = (finalizer.proc.oid, finalizer.result_type);
+        (way.final_function, way.result_type) = (finalizer.proc.oid, finalizer.result_type);
     }
     Ok(way)
 }

@@ -1,7 +1,9 @@
 //! CREATE FUNCTION and CREATE PROCEDURE (PostgreSQL's src/backend/commands/functioncmds.c and pg_proc.c).
 
 use super::function_options::FunctionOptions;
-use super::function_parameters::{Parameters, TypeUsage, format_type_list, invalid_function_definition};
+use super::function_parameters::{
+    RoutineSignature, TypeUsage, format_type_list, invalid_function_definition,
+};
 use super::library::check_c_function;
 use crate::ddl::creation_target;
 use crate::ddl::objects::find_object::find_type_by_name;
@@ -57,7 +59,7 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     }
     let makes_shell = create_shell_result_type(&scope, create, language.oid)?;
     let scope = if makes_shell { StatementScope::current(tx)? } else { scope };
-    let mut parameters = Parameters::read(create, &scope)?;
+    let mut parameters = RoutineSignature::read(create, &scope)?;
     scope.check_type_usage(
         parameters
             .all_types
@@ -161,7 +163,11 @@ fn create_shell_result_type(
 }
 
 /// Reports shell types in the signature: an error for an SQL function, a notice otherwise.
-fn report_shell_types(scope: &StatementScope<'_>, parameters: &Parameters, language: Oid) -> PgResult<()> {
+fn report_shell_types(
+    scope: &StatementScope<'_>,
+    parameters: &RoutineSignature,
+    language: Oid,
+) -> PgResult<()> {
     for (used, oid, pos) in &parameters.shell_types {
         let shown = scope.catalog().format_type(*oid, None, &scope.search_path)?;
         if language == SQL_LANGUAGE {
@@ -188,7 +194,7 @@ pub(crate) fn new_proc_row(
     kind: char,
     name: &str,
     namespace: Oid,
-    parameters: &Parameters,
+    parameters: &RoutineSignature,
     language: Oid,
 ) -> PgProc {
     let usual_cost = if matches!(language, INTERNAL_LANGUAGE | C_LANGUAGE) { 1.0 } else { 100.0 };
@@ -402,7 +408,7 @@ pub(crate) fn check_may_replace(
 }
 
 /// Checks that each polymorphic result type can be determined from a polymorphic argument.
-fn check_polymorphic_result(scope: &StatementScope<'_>, parameters: &Parameters) -> PgResult<()> {
+fn check_polymorphic_result(scope: &StatementScope<'_>, parameters: &RoutineSignature) -> PgResult<()> {
     let outputs = parameters.all_types.iter().flatten().zip(parameters.modes.iter().flatten());
     let outputs = outputs.filter(|(_, mode)| matches!(mode, 'o' | 't')).map(|(oid, _)| *oid);
     for result in std::iter::once(parameters.result_type).chain(outputs) {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// A routine's parameters and result, in the form stored in `pg_proc`.
 #[derive(Debug, Default)]
-pub(crate) struct Parameters {
+pub(crate) struct RoutineSignature {
     /// The types of the input parameters.
     pub input_types: Vec<Oid>,
     /// The types of all parameters, including output ones. Like `modes` and `names`, it is `None` if the `pg_proc`
@@ -57,9 +57,9 @@ pub(crate) fn invalid_function_definition(message: impl Into<String>) -> PgError
     PgError::new(code::INVALID_FUNCTION_DEFINITION, message)
 }
 
-impl Parameters {
-    pub(crate) fn read(create: &CreateFunction, scope: &StatementScope<'_>) -> PgResult<Parameters> {
-        let mut read = Parameters::default();
+impl RoutineSignature {
+    pub(crate) fn read(create: &CreateFunction, scope: &StatementScope<'_>) -> PgResult<RoutineSignature> {
+        let mut read = RoutineSignature::default();
         let (mut all, mut modes, mut names) = (Vec::new(), Vec::new(), Vec::new());
         let mut outputs = Vec::new();
         let mut defaults: Vec<Arc<str>> = Vec::new();
@@ -189,7 +189,7 @@ impl Parameters {
         {
             (ty.type_oid, ty.collation) = (types::UNKNOWN, 0);
         }
-        scope.check_expression_types(raw, &expr)?;
+        scope.check_expression_type_usage(raw, &expr)?;
         self.referenced_objects.extend(expr_references(&expr).objects);
         expression_to_stored(scope, &expr)
     }

@@ -44,7 +44,7 @@ pub fn load_library(tx: Transaction<'_>, library: &str) -> PgResult<()> {
         return Ok(());
     }
     if check_library_is_built_in(library, &["plpgsql"]).is_ok() {
-        tx.load_plpgsql();
+        tx.record_plpgsql_use();
         return Ok(());
     }
     check_library_is_built_in(library, &["regress"])

@@ -9,7 +9,7 @@ use redoubt_analyze::{AnalyzeContext, Params, resolve_type_name};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation, NewSequence, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{AlterSequence, CreateSequence, ObjectName, SequenceOption, TypeName};
 use redoubt_statement::object_names::cannot_open_error;

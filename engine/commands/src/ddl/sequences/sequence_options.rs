@@ -23,8 +23,8 @@ struct RawSequenceOptions<'a> {
     type_oid: Option<Oid>,
     increment: Option<&'a str>,
     cycle: Option<bool>,
-    max: Option<Option<&'a str>>,
-    min: Option<Option<&'a str>>,
+    max_value: Option<Option<&'a str>>,
+    min_value: Option<Option<&'a str>>,
     start: Option<&'a str>,
     restart: Option<Option<&'a str>>,
     cache: Option<&'a str>,
@@ -69,17 +69,17 @@ pub(crate) fn apply_sequence_options(
         row.log_cnt = 0;
     }
     let ascending = of.seqincrement > 0;
-    match raw.max {
+    match raw.max_value {
         Some(Some(text)) => of.seqmax = parse_bigint(text)?,
         None if !is_new && !reset_max => {}
         _ => of.seqmax = if ascending || reset_max { type_max } else { -1 },
     }
-    match raw.min {
+    match raw.min_value {
         Some(Some(text)) => of.seqmin = parse_bigint(text)?,
         None if !is_new && !reset_min => {}
         _ => of.seqmin = if !ascending || reset_min { type_min } else { 1 },
     }
-    if raw.max.is_some() || raw.min.is_some() || reset_max || reset_min {
+    if raw.max_value.is_some() || raw.min_value.is_some() || reset_max || reset_min {
         row.log_cnt = 0;
     }
     check_bounds(&of, type_min, type_max)?;
@@ -149,8 +149,8 @@ fn collect_options<'a>(
             Kind::Cache(text) => said.cache.replace(text).is_none(),
             Kind::Cycle(cycle) => said.cycle.replace(*cycle).is_none(),
             Kind::Increment(text) => said.increment.replace(text).is_none(),
-            Kind::MaxValue(text) => said.max.replace(text.as_deref()).is_none(),
-            Kind::MinValue(text) => said.min.replace(text.as_deref()).is_none(),
+            Kind::MaxValue(text) => said.max_value.replace(text.as_deref()).is_none(),
+            Kind::MinValue(text) => said.min_value.replace(text.as_deref()).is_none(),
             Kind::OwnedBy(name) => said.owned_by.replace(name).is_none(),
             Kind::Start(text) => said.start.replace(text).is_none(),
             Kind::Restart(text) => said.restart.replace(text.as_deref()).is_none(),

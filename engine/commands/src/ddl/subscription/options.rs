@@ -69,7 +69,7 @@ impl<'a> SubscriptionOptions<'a> {
             row.subtwophasestate = if is_on { 'p' } else { 'd' };
         }
         if let Some(origin) = self.text("origin")? {
-            redoubt_sql::replication::origin_is_none(&origin)?;
+            redoubt_sql::replication::requests_local_changes_only(&origin)?;
             row.suborigin = origin.into();
         }
         match self.text("slot_name")?.as_deref() {

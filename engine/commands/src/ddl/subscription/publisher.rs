@@ -7,7 +7,7 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::collation::{self, Version};
+use redoubt_functions::collation::{self, CollatorVersion};
 use redoubt_functions::quote_literal;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -111,7 +111,7 @@ pub(super) fn refresh_tables(
     {
         super::remove_table(&ddl, gone)?;
     }
-    if redoubt_sql::replication::origin_is_none(&row.suborigin)? {
+    if redoubt_sql::replication::requests_local_changes_only(&row.suborigin)? {
         check_origins(scope.tx, remote, row, copies && !new.is_empty())?;
     }
     let srsubstate = if copies { 'i' } else { 'r' };
@@ -132,8 +132,8 @@ pub(super) fn check_collation_version(
         .query(query)?
         .into_text_rows::<1>()?
         .pop()
-        .and_then(|[name]| Version::from_remote_version(&name));
-    if let Some(theirs) = theirs.map(Version::name).filter(|theirs| *theirs != &*own) {
+        .and_then(|[name]| CollatorVersion::from_remote_version(&name));
+    if let Some(theirs) = theirs.map(CollatorVersion::name).filter(|theirs| *theirs != &*own) {
         let message = format!("the publisher sorts text as {theirs}, and this database as {own}");
         scope.tx.notice(
             PgError::report(Severity::Warning, code::WARNING, message)

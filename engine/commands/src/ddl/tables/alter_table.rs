@@ -187,7 +187,7 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         C::ForeignOptions { column, options } => {
             foreign_table::set_options(tx, oid, column.as_ref(), options)
         }
-        C::OfType(name) => typed_table::set_type(tx, oid, Some(name)),
+        C::OfType(name) => typed_table::set_of_type(tx, oid, Some(name)),
         C::SetExpression { name, expr } => {
             crate::ddl::columns::generated::set_expression(tx, oid, name, expr, only)
         }
@@ -212,7 +212,7 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
                 drop_identity(tx, oid, name, *if_exists)
             })
         }
-        C::NotOf => typed_table::set_type(tx, oid, None),
+        C::NotOf => typed_table::set_of_type(tx, oid, None),
         C::Rule { name, state } => {
             crate::ddl::views::rule::set_rule_enabled(tx, &*load_relation(tx, oid)?, name.as_str(), *state)
         }

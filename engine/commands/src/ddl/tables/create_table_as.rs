@@ -12,7 +12,7 @@ use redoubt_analyze::query::ColumnType;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::Plan;
 use redoubt_plan::explain::Measurements;

@@ -170,7 +170,7 @@ fn apply_clauses(
                 scope,
                 &policy_references(&condition, table.oid),
             )? {
-                scope.check_expression_types(raw, &condition)?;
+                scope.check_expression_type_usage(raw, &condition)?;
                 break Some(expression_to_stored(scope, &condition)?);
             }
         };

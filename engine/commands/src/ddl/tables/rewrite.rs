@@ -13,7 +13,7 @@ use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{Relations, RowEvaluator};
+use redoubt_exec::{RowEvaluator, SessionInterface};
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::metadata::{PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogReader, compile_row_program};

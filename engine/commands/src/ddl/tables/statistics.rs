@@ -24,7 +24,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-const MAX_KEYS: usize = 8;
+const MAX_STATISTICS_KEYS: usize = 8;
 const KIND_NAMES_AND_CODES: [(&str, char); 3] = [("ndistinct", 'd'), ("dependencies", 'f'), ("mcv", 'm')];
 
 pub(crate) fn create_statistics(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult<Option<Oid>> {
@@ -50,16 +50,16 @@ pub(crate) fn create_statistics(tx: Transaction<'_>, create: &CreateStatistics) 
     )? {
         return Ok(None);
     }
-    if create.keys.len() > MAX_KEYS {
+    if create.keys.len() > MAX_STATISTICS_KEYS {
         return Err(PgError::new(
             code::TOO_MANY_COLUMNS,
-            format!("cannot have more than {MAX_KEYS} columns in statistics"),
+            format!("cannot have more than {MAX_STATISTICS_KEYS} columns in statistics"),
         ));
     }
     let (mut stxkeys, mut texts, mut goes_with) = (Vec::new(), Vec::new(), Vec::new());
     for raw in &create.keys {
         let key = analyze_key(&scope, &table, raw, create.keys.len() > 1)?;
-        scope.check_expression_types(raw, &key)?;
+        scope.check_expression_type_usage(raw, &key)?;
         goes_with.extend(policy_references(&key, table.oid));
         match key {
             Expr::Var(var) => push_unique(&mut stxkeys, var.attno, "column name")?,

@@ -5,7 +5,7 @@ use crate::ddl::objects::drop::drop_checking_not_in_use;
 use redoubt_catalog::ddl::{Ddl, DeletionBehavior, ObjectAddress, class};
 use redoubt_catalog::rows::PgNamespace;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::OnCommit;
 use redoubt_statement::scope::StatementScope;

@@ -8,7 +8,7 @@ use crate::ddl::objects::lookup::check_may_maintain;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::Relations;
+use redoubt_exec::SessionInterface;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{DefElem, ObjectName, ReindexKind};
 use redoubt_statement::scope::StatementScope;

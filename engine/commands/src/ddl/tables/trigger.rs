@@ -491,7 +491,7 @@ fn rejects_null_row(condition: &Expr, row: usize) -> bool {
                 }
                 true
             });
-            redoubt_plan::yields_null(
+            redoubt_plan::is_null_on_null_input(
                 &over_rows,
                 &|node| matches!(node, Expr::Param { number, .. } if *number == row),
             )

@@ -63,7 +63,7 @@ pub(crate) fn typed_table_columns(
 }
 
 /// Implements `ALTER TABLE ... OF`, or `NOT OF` if `name` is `None`.
-pub(crate) fn set_type(tx: Transaction<'_>, table: Oid, name: Option<&TypeName>) -> PgResult<()> {
+pub(crate) fn set_of_type(tx: Transaction<'_>, table: Oid, name: Option<&TypeName>) -> PgResult<()> {
     let of = name.map(|name| lock_composite_type(tx, name)).transpose()?;
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(table)?;

@@ -32,7 +32,7 @@ use std::sync::Arc;
 /// Fails if the catalogs cannot be read or written.
 pub fn bind_sql_definitions(tx: Transaction<'_>, first_oid: Oid) -> PgResult<bool> {
     let scope = StatementScope::current(tx)?;
-    let binder = Binder {
+    let binder = DefinitionBinder {
         scope: &scope,
         ddl: Ddl::new(scope.store(), &scope.search_path),
         first_oid,
@@ -62,7 +62,7 @@ pub(crate) fn add_dependencies(
     ddl.record_dependencies(holder, &needs, DependencyKind::Normal)
 }
 
-struct Binder<'a> {
+struct DefinitionBinder<'a> {
     scope: &'a StatementScope<'a>,
     ddl: Ddl<'a>,
     first_oid: Oid,
@@ -71,7 +71,7 @@ struct Binder<'a> {
 
 /// One definition stored as SQL text.
 struct SqlDefinition<'a> {
-    binder: &'a Binder<'a>,
+    binder: &'a DefinitionBinder<'a>,
     owning_object: ObjectAddress,
     sql: &'a str,
     search_path: &'a [Oid],
@@ -94,7 +94,7 @@ fn is_definition_error(error: &PgError) -> bool {
         && !matches!(error.class(), ErrorClass::ObjectNotInPrerequisiteState | ErrorClass::InternalError)
 }
 
-impl Binder<'_> {
+impl DefinitionBinder<'_> {
     /// Calls `bind` if the definition exists and is still SQL text rather than an analyzed tree. `table` is the table
     /// that the definition belongs to, or 0.
     fn bind_if_sql(
@@ -109,7 +109,7 @@ impl Binder<'_> {
 
     /// Returns the schemas of the `=` operators that a definition depends on. The definition's SQL text may not show
     /// them, because USING, NULLIF, CASE and IS DISTINCT FROM have no syntax for qualifying their operator.
-    fn equality_schemas(&self, holder: ObjectAddress) -> PgResult<Vec<Oid>> {
+    fn equality_operator_schemas(&self, holder: ObjectAddress) -> PgResult<Vec<Oid>> {
         let mut schemas = Vec::new();
         for row in self.ddl.find_dependencies(holder)?.iter().filter(|row| row.refclassid == class::OPERATOR)
         {
@@ -138,7 +138,7 @@ impl Binder<'_> {
             .into_iter()
             .chain(schema.filter(|_| path == LegacySearchPath::PgCatalogAndRelationSchema))
             .collect();
-        let mut wider = [used.clone(), self.equality_schemas(owning_object)?].concat();
+        let mut wider = [used.clone(), self.equality_operator_schemas(owning_object)?].concat();
         let mut attempt = |search_path: &[Oid], allows_only_recorded_objects| {
             bind(&SqlDefinition {
                 binder: self,

@@ -117,7 +117,7 @@ struct DefinitionRow {
     id: RowId,
     row: Vec<Datum>,
     object: ObjectAddress,
-    table: Oid,
+    table_oid: Oid,
 }
 
 /// A summary of the definitions, such as expressions and queries, in a catalog row. Used to compare them before and
@@ -142,10 +142,10 @@ fn scan_definition_rows(
         let catalog = system_catalog(*catalog).ok_or_else(|| PgError::internal("unknown catalog"))?;
         let table = table.map(|name| catalog.column_position(name));
         scope.store().scan(catalog, &mut |id, row| {
-            let (object, table) =
+            let (object, table_oid) =
                 (ObjectAddress::new(*class, row[0].as_oid()?), table.map_or(Ok(0), |at| row[at].as_oid())?);
             found.extend(
-                Some(DefinitionRow { catalog, id, row: row.to_vec(), object, table }).filter(&is_wanted),
+                Some(DefinitionRow { catalog, id, row: row.to_vec(), object, table_oid }).filter(&is_wanted),
             );
             Ok(())
         })?;
@@ -166,7 +166,7 @@ impl DefinitionRow {
     fn is_affected(&self, upgrade: &MajorUpgrade) -> bool {
         self.definition_texts().filter(|(_, text)| is_stored_tree(text)).any(|(_, text)| {
             stored::referenced_objects(text)
-                .chain([ObjectAddress::relation(self.table)])
+                .chain([ObjectAddress::relation(self.table_oid)])
                 .any(|object| upgrade.changes_object(object))
         })
     }
@@ -174,7 +174,7 @@ impl DefinitionRow {
     fn describe_blocker(&self, scope: &StatementScope<'_>, reason: &str) -> PgResult<String> {
         let is_view =
             self.object.class == class::REWRITE && PgRewrite::from_datums(&self.row)?.ev_type == '1';
-        let object = if is_view { ObjectAddress::relation(self.table) } else { self.object };
+        let object = if is_view { ObjectAddress::relation(self.table_oid) } else { self.object };
         Ok(format!("{}: {reason}", scope.catalog().describe_object(object, SEARCH_PATH)?))
     }
 
@@ -217,7 +217,7 @@ impl DefinitionRow {
                 "tgqual" => {
                     let expr = analyze_when_condition(
                         &parse_expression(text)?,
-                        &*scope.relation(self.table)?,
+                        &*scope.relation(self.table_oid)?,
                         &scope.env(),
                         SEARCH_PATH,
                     )?;
@@ -247,7 +247,7 @@ impl DefinitionRow {
         printer: DeparseContext<'_>,
         meaning: &mut DefinitionSummary,
     ) -> PgResult<String> {
-        let (row, table) = (PgRewrite::from_datums(&self.row)?, scope.relation(self.table)?);
+        let (row, table) = (PgRewrite::from_datums(&self.row)?, scope.relation(self.table_oid)?);
         if row.ev_type == '1' {
             let query = read_view_query(scope, &table)?;
             let names: Vec<Arc<str>> = table.desc.attrs.iter().map(|column| column.name.clone()).collect();
@@ -277,7 +277,7 @@ impl DefinitionRow {
         meaning: &mut DefinitionSummary,
     ) -> PgResult<String> {
         let catalog = scope.catalog();
-        let shape = match (self.table, self.object.class) {
+        let shape = match (self.table_oid, self.object.class) {
             (0, class::CONSTRAINT) => {
                 let domain = catalog.require_type(PgConstraint::from_datums(&self.row)?.contypid)?;
                 Some(domain_value_table(&domain.row, &catalog)?)
@@ -288,7 +288,7 @@ impl DefinitionRow {
         let mut printed = Vec::new();
         for text in split_expressions(text) {
             let expr: Expr = read_standalone_expression(scope, &text, shape.as_ref())?;
-            meaning.references.extend(policy_references(&expr, self.table));
+            meaning.references.extend(policy_references(&expr, self.table_oid));
             printed.push(canonical_sql(scope, &expr, shape.as_ref())?);
         }
         Ok(join_expressions(&printed))
@@ -304,8 +304,9 @@ impl DefinitionSummary {
         upgrade: &MajorUpgrade,
     ) -> PgResult<Option<String>> {
         let describe = |object: &ObjectAddress| scope.catalog().describe_object(*object, SEARCH_PATH);
-        let is_reordered =
-            |used: &&ObjectAddress| used.class == class::PROC && upgrade.reorders_results(used.object);
+        let is_reordered = |used: &&ObjectAddress| {
+            used.class == class::PROC && upgrade.has_reordered_result_columns(used.object)
+        };
         let is_users = |used: &&ObjectAddress| {
             [class::PROC, class::OPERATOR].contains(&used.class) && !is_built_in(used.object)
         };

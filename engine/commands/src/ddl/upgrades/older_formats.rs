@@ -27,7 +27,7 @@ const FORMAT_4_SCHEMA: &str = "redoubt_format_4";
 pub fn migrate_catalogs(tx: Transaction<'_>, migration: Migration) -> PgResult<bool> {
     match migration {
         Migration::BoundDefinitions => crate::ddl::bind_sql_definitions(tx, FIRST_NORMAL_OID),
-        Migration::JsonbPartitions => keep_partition_hashes(tx).map(|()| true),
+        Migration::JsonbPartitions => preserve_jsonb_partition_hashes(tx).map(|()| true),
         Migration::ViewOrigins => record_view_column_origins(tx).map(|()| true),
         Migration::ToastIndexes => {
             let scope = StatementScope::current(tx)?;
@@ -93,21 +93,25 @@ fn record_view_column_origins(tx: Transaction<'_>) -> PgResult<()> {
 
 /// Gives hash partition keys on `jsonb` an operator class that uses the old hash function; dumps preserve that class.
 /// Rows are not rehashed and moved, because their new partition might not exist or might reject them.
-fn keep_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
+fn preserve_jsonb_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
     let tables = StatementScope::current(tx)?.catalog().scan::<PgPartitionedTable>()?;
     tables
         .iter()
         .filter(|table| table.partstrat == 'h')
-        .try_for_each(|table| keep_partition_hash(tx, table.partrelid))
+        .try_for_each(|table| preserve_jsonb_partition_hash(tx, table.partrelid))
 }
 
 /// Gives a new hash-partitioned table the `jsonb` hash function of storage format 4, if it is being restored from an
 /// older dump. A dump loads each partition by name, so rows must be routed as in the original table.
-pub(crate) fn choose_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
-    if tx.settings.bool(Parameter::Format4Partitions) { keep_partition_hash(tx, table) } else { Ok(()) }
+pub(crate) fn choose_jsonb_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    if tx.settings.bool(Parameter::Format4Partitions) {
+        preserve_jsonb_partition_hash(tx, table)
+    } else {
+        Ok(())
+    }
 }
 
-fn keep_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+fn preserve_jsonb_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     for (at, class_type) in columns_hashing_jsonb(tx, table)? {
         let kept = format_4_hash_opclass(tx, class_type)?;
         let scope = StatementScope::current(tx)?;

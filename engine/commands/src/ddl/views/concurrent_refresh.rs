@@ -12,7 +12,7 @@ use redoubt_analyze::{AnalyzeContext, Params, analyze_refresh_insert};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{
-    BulkInsert, ChangeCounts, ExecContext, ExternalSort, Relations, RowSource, Sortable, TupleStore,
+    BulkInsert, ChangeCounts, ExecContext, ExternalSort, RowSource, SessionInterface, Sortable, TupleStore,
     WorkLimits,
 };
 use redoubt_functions::{Datum, RecordValue, TupleDesc, interrupts, io, types};
@@ -128,7 +128,7 @@ impl RefreshDiff {
             AnalyzeContext { catalog: scope.catalog(), env: &env, search_path: &scope.search_path, params };
         let (query, settings) = (analyze_refresh_insert(view, analysis)?, tx.planner_settings());
         let plan =
-            tx.with_planner(&scope, &settings, |context| redoubt_plan::plan_copy(query, None, context))?;
+            tx.with_planner(&scope, &settings, |context| redoubt_plan::plan_copy_from(query, None, context))?;
         let plan = Arc::new(plan);
         // Check the privileges on the functions that the indexes call.
         tx.check_relation_privileges(&scope, &plan)?;
@@ -312,7 +312,10 @@ impl DigestSort {
 
     fn new(work: &WorkLimits, order: fn(&RowDigest, &RowDigest) -> PgResult<Ordering>) -> DigestSort {
         // The query did not request these sorts, so apply the temporary file limit for stored results.
-        let work = &WorkLimits { file_bytes: work.result_file_bytes.or(work.file_bytes), ..work.clone() };
+        let work = &WorkLimits {
+            temp_file_limit_bytes: work.result_file_bytes.or(work.temp_file_limit_bytes),
+            ..work.clone()
+        };
         DigestSort { entries: ExternalSort::new(work, work.sort_bytes), order, is_empty: true }
     }
 

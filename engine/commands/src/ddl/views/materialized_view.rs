@@ -17,7 +17,7 @@ use redoubt_analyze::{Params, analyze_statement, expr_references, query_referenc
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ChangeCounts, Relations};
+use redoubt_exec::{ChangeCounts, SessionInterface};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
 use redoubt_statement::run::PlannedStatement;

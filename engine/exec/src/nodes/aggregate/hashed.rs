@@ -88,7 +88,7 @@ impl HashedGroups {
         let node = aggregation_plan(x, self.id);
         let sets = node.sets.as_ref().map_or(1, |sets| sets.hashed_sets.len());
         self.tables = Some((0..sets).map(|set| GroupHashTable::new(node, set)).collect());
-        self.reservation = Some(x.ctx.storage.work_limits.reserve());
+        self.reservation = Some(x.ctx.storage.work_limits.new_reservation());
         sets
     }
 
@@ -139,8 +139,9 @@ impl HashedGroups {
         let hash =
             hash_collated(x, table.keys.iter().map(|(slot, equality)| (equality.order(), x.get(*slot))))?;
         // States can shrink, but a group that already has spilled rows must not also be created in memory.
-        let is_full =
-            || held.bytes() > work.hash_bytes || self.spill.as_ref().is_some_and(|rows| rows.has_spilled());
+        let is_full = || {
+            held.bytes() > work.hash_limit_bytes || self.spill.as_ref().is_some_and(|rows| rows.has_spilled())
+        };
         let group = match table.find_group(x, hash)? {
             Some(group) => group,
             // The first group is always admitted, so that every pass makes progress.
@@ -172,10 +173,10 @@ impl HashedGroups {
         self.reservation.as_mut().expect("built").clear();
         self.output_position = (part.set_index, 0);
         self.batch_count += 1;
-        let SpilledBatch { set_index, depth, .. } = part;
+        let SpilledBatch { set_index, partition_depth, .. } = part;
         while self.spill.as_mut().expect("parts are there").load_next_row(x, &mut part)? {
             x.ctx.check_for_interrupts()?;
-            self.add_row(x, node, set_index, depth + 1)?;
+            self.add_row(x, node, set_index, partition_depth + 1)?;
         }
         self.finish_input(x)?;
         Ok(true)

@@ -44,7 +44,7 @@ struct RollupProgress {
 }
 
 struct PhaseInput {
-    slots: Vec<Slot>,
+    stored_slots: Vec<Slot>,
     sort: ExternalSort<SortedRow>,
 }
 
@@ -126,11 +126,11 @@ impl RollupProgress {
         child: &mut PlanState,
     ) -> PgResult<bool> {
         let sets = grouping_sets(node);
-        if let Some(PhaseInput { slots, sort }) = &mut self.current_input {
+        if let Some(PhaseInput { stored_slots, sort }) = &mut self.current_input {
             x.ctx.check_for_interrupts()?;
             let keys = &sets.sorted_passes[self.phase].sort;
             let Some(row) = sort.next(&mut |a, b| compare_rows(x, keys, a, b))? else { return Ok(false) };
-            row.load(x, slots);
+            row.load(x, stored_slots);
         } else if child.next(x)? {
             for set in 0..sets.hashed_sets.len() {
                 self.hashed_groups.add_row(x, node, set, 0)?;
@@ -138,7 +138,7 @@ impl RollupProgress {
         } else {
             return Ok(false);
         }
-        if let Some(PhaseInput { slots, sort }) = &mut self.next_phase_input {
+        if let Some(PhaseInput { stored_slots: slots, sort }) = &mut self.next_phase_input {
             let keys = &sets.sorted_passes[self.phase + 1].sort;
             let row = SortedRow::from_slots(x, sort_prefix(x, keys), slots);
             sort.push(row, &mut |a, b| compare_rows(x, keys, a, b))?;
@@ -171,7 +171,7 @@ impl RollupProgress {
                     .map(|(from, _)| x.get(*from).clone())
                     .collect(),
                 states: new_states(&node.calls, x),
-                reservation: x.ctx.storage.work_limits.reserve(),
+                reservation: x.ctx.storage.work_limits.new_reservation(),
             });
         }
         while !self.is_phase_done {
@@ -199,7 +199,7 @@ impl PhaseInput {
     fn for_phase(x: &Exec<'_>, node: &Aggregation, phase: usize) -> Option<PhaseInput> {
         let (keys, work) = (&grouping_sets(node).sorted_passes.get(phase)?.sort, &x.ctx.storage.work_limits);
         Some(PhaseInput {
-            slots: stored_slots(x, keys, node.child),
+            stored_slots: stored_slots(x, keys, node.child),
             sort: ExternalSort::new(work, work.sort_bytes),
         })
     }

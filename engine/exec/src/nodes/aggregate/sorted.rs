@@ -57,7 +57,7 @@ impl Node for SortedAggregateState {
         values.extend(node.keys.iter().map(|key| x.get(key.slot).clone()));
         values.extend(node.dependent_columns.iter().map(|(from, _)| x.get(*from).clone()));
         states.extend(node.calls.iter().map(|call| AggCallState::new(call, x)));
-        let mut held = x.ctx.storage.work_limits.reserve();
+        let mut held = x.ctx.storage.work_limits.new_reservation();
         while found {
             for (call, state) in node.calls.iter().zip(states.iter_mut()) {
                 x.accumulate(call, state, &mut held)?;

@@ -9,9 +9,9 @@ use redoubt_functions::Datum;
 use redoubt_plan::{NodeId, Slot};
 
 /// The minimum and maximum number of hash bits used in one partitioning pass.
-const PARTITION_BITS: std::ops::RangeInclusive<u32> = 2..=5;
+const PARTITION_BITS_RANGE: std::ops::RangeInclusive<u32> = 2..=5;
 /// The maximum depth of recursive partitioning. At that depth, a batch contains only rows with equal hashes.
-const MAX_DEPTH: u32 = 10;
+const MAX_PARTITION_DEPTH: u32 = 10;
 
 /// The spilled batches that are waiting to be aggregated, and those still being written.
 pub(super) struct AggregateSpill {
@@ -32,7 +32,7 @@ pub(super) struct AggregateSpill {
 /// A spilled batch: rows of one grouping set whose key hashes have some bits in common.
 pub(super) struct SpilledBatch {
     pub set_index: usize,
-    pub depth: u32,
+    pub partition_depth: u32,
     stream: RecordStream,
     cursor: StreamCursor,
 }
@@ -40,16 +40,16 @@ pub(super) struct SpilledBatch {
 impl AggregateSpill {
     pub(super) fn new(work: &WorkLimits, x: &Exec<'_>, child: NodeId) -> PgResult<Self> {
         // The write buffers should take only a small part of the memory.
-        let streams = (work.hash_bytes / (4 * BLOCK_BYTES)).max(1);
+        let streams = (work.hash_limit_bytes / (4 * BLOCK_BYTES)).max(1);
         Ok(AggregateSpill {
             file: BlockFile::new(work)?,
             format: RowFormat::default(),
             slots: x.plan.nodes[child.index()].live_slots.clone(),
-            partition_bits: streams.ilog2().clamp(*PARTITION_BITS.start(), *PARTITION_BITS.end()),
+            partition_bits: streams.ilog2().clamp(*PARTITION_BITS_RANGE.start(), *PARTITION_BITS_RANGE.end()),
             open_batches: Vec::new(),
             depth: 0,
             pending_batches: Vec::new(),
-            reservation: work.reserve(),
+            reservation: work.new_reservation(),
             scratch: Vec::new(),
             row: Vec::new(),
         })
@@ -57,7 +57,7 @@ impl AggregateSpill {
 
     /// Whether the rows of a spilled batch that has been partitioned `depth` times can be partitioned further.
     pub(super) fn can_repartition(depth: u32) -> bool {
-        depth < MAX_DEPTH
+        depth < MAX_PARTITION_DEPTH
     }
 
     /// Whether the current pass has spilled any row.
@@ -94,7 +94,7 @@ impl AggregateSpill {
                     stream.flush_tail(&mut self.file)?;
                     self.pending_batches.push(SpilledBatch {
                         set_index,
-                        depth: self.depth,
+                        partition_depth: self.depth,
                         stream,
                         cursor: StreamCursor::default(),
                     });

@@ -30,7 +30,7 @@ pub(super) struct JoinBatches {
 
 /// The side of the join that a row belongs to.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Side {
+pub(super) enum HashJoinSide {
     Inner,
     Outer,
 }
@@ -45,7 +45,7 @@ impl JoinBatches {
             current_batch: 0,
             cursor: StreamCursor::default(),
             can_grow: true,
-            reservation: work.reserve(),
+            reservation: work.new_reservation(),
             scratch: Vec::new(),
         })
     }
@@ -61,7 +61,7 @@ impl JoinBatches {
     }
 
     /// Returns the hash table size in bytes from which doubling the number of batches is worth the extra write buffers.
-    pub(super) fn min_bytes_to_split(&self) -> usize {
+    pub(super) fn min_table_bytes_to_double(&self) -> usize {
         self.batch_count() * 4 * BLOCK_BYTES
     }
 
@@ -70,7 +70,7 @@ impl JoinBatches {
         let count = self.batch_count() * 2;
         self.inner.resize_with(count, RecordStream::default);
         self.outer.resize_with(count, RecordStream::default);
-        self.reservation.set(count * 2 * BLOCK_BYTES)
+        self.reservation.set_bytes(count * 2 * BLOCK_BYTES)
     }
 
     /// Whether a row with this hash belongs to the current batch.
@@ -86,7 +86,7 @@ impl JoinBatches {
     /// Writes a row to the file of its batch.
     pub(super) fn spill_row<'d>(
         &mut self,
-        side: Side,
+        side: HashJoinSide,
         hash: u64,
         values: impl IntoIterator<Item = &'d Datum>,
     ) -> PgResult<()> {
@@ -95,7 +95,7 @@ impl JoinBatches {
         self.scratch.clear();
         self.scratch.extend(hash.to_le_bytes());
         self.format.write(values, &mut self.scratch)?;
-        let streams = if side == Side::Inner { &mut self.inner } else { &mut self.outer };
+        let streams = if side == HashJoinSide::Inner { &mut self.inner } else { &mut self.outer };
         streams[part].append_record(&mut self.file, &self.scratch)
     }
 

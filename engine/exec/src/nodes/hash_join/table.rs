@@ -32,7 +32,7 @@ impl JoinHashTable {
             rows: RowStore::new(width),
             keys: RowStore::new(keys),
             matched: Vec::new(),
-            reservation: work.reserve(),
+            reservation: work.new_reservation(),
         }
     }
 

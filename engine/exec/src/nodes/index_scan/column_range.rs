@@ -126,11 +126,11 @@ impl ColumnRange {
         let (column, env, known) = (&columns[0], x.ctx.env, self.equal_values.len());
         match &condition.test {
             IndexTest::Compare { strategy: EQUAL_STRATEGY, value, .. } => {
-                self.add_equals(column, x.eval_value(value)?, env)?
+                self.add_equality(column, x.eval_value(value)?, env)?
             }
             IndexTest::AnyOf { array, .. } => {
                 if let Datum::Array(array) = x.eval_value(array)? {
-                    array.elems.iter().try_for_each(|value| self.add_equals(column, value, env))?;
+                    array.elems.iter().try_for_each(|value| self.add_equality(column, value, env))?;
                 }
             }
             IndexTest::IsNull => self.add_equal_value(column, &Datum::Null)?,
@@ -159,7 +159,7 @@ impl ColumnRange {
         Ok(())
     }
 
-    fn add_equals(&mut self, column: &IndexColumn, value: &Datum, env: &dyn Env) -> PgResult<()> {
+    fn add_equality(&mut self, column: &IndexColumn, value: &Datum, env: &dyn Env) -> PgResult<()> {
         match coerce_to_column(column, value, EQUAL_STRATEGY, env) {
             CoercedValue::Unchanged => self.add_equal_value(column, value),
             CoercedValue::Value(value) => self.add_equal_value(column, &value),

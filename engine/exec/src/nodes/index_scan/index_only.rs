@@ -26,7 +26,7 @@ pub(super) struct IndexOnlyState {
     map_generation: u64,
     /// The last heap block checked and whether it is all-visible. Applies only while the scan is on the current index
     /// leaf page.
-    last_block: Option<(u32, bool)>,
+    last_block_visibility: Option<(u32, bool)>,
     visibility_map_pin: VisibilityMapPin,
     /// The number of rows that had to be fetched from the heap.
     pub heap_fetches: u64,
@@ -44,7 +44,7 @@ impl IndexOnlyState {
             decodable_key_columns: decodable_key_column_count(&node.index),
             leaf_generation: u64::MAX,
             map_generation: 0,
-            last_block: None,
+            last_block_visibility: None,
             visibility_map_pin: VisibilityMapPin::default(),
             heap_fetches: 0,
         })
@@ -61,7 +61,7 @@ impl IndexOnlyState {
 
     /// Whether the last entry's block is all-visible.
     pub(super) fn is_block_visible(&self) -> bool {
-        matches!(self.last_block, Some((_, true)))
+        matches!(self.last_block_visibility, Some((_, true)))
     }
 
     pub(super) fn reset(&mut self) {
@@ -70,14 +70,14 @@ impl IndexOnlyState {
 
     /// Clears the per-leaf state, because the scan restarts and numbers its leaves from the beginning.
     pub(super) fn restart(&mut self) {
-        (self.leaf_generation, self.last_block) = (u64::MAX, None);
+        (self.leaf_generation, self.last_block_visibility) = (u64::MAX, None);
     }
 
     /// Records that an entry was read from the leaf that `leaf_generation` identifies. `map_generation` is the table's
     /// [`redoubt_access::Heap::visibility_map_generation`] from before the read.
     pub(super) fn record_entry_read(&mut self, leaf_generation: u64, map_generation: u64) {
         if self.leaf_generation != leaf_generation {
-            (self.leaf_generation, self.map_generation, self.last_block) =
+            (self.leaf_generation, self.map_generation, self.last_block_visibility) =
                 (leaf_generation, map_generation, None);
         }
     }
@@ -93,7 +93,7 @@ impl IndexOnlyState {
         frame: &mut [Datum],
     ) -> PgResult<bool> {
         let block = entry.tid.block;
-        let visible = match self.last_block {
+        let visible = match self.last_block_visibility {
             Some((known, visible)) if known == block => visible,
             _ => {
                 let mut visible = heap.is_all_visible_cached(block, &mut self.visibility_map_pin)?;
@@ -104,7 +104,7 @@ impl IndexOnlyState {
                     visible = heap.is_all_visible_cached(block, &mut self.visibility_map_pin)?;
                 }
                 visible &= heap.visibility_map_generation() == self.map_generation;
-                self.last_block = Some((block, visible));
+                self.last_block_visibility = Some((block, visible));
                 visible
             }
         };

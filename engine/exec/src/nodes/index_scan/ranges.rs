@@ -1,6 +1,6 @@
 //! The B-tree key ranges that a search has to read.
 
-use super::MAX_RETAINED_BYTES;
+use super::MAX_RETAINED_BUFFER_BYTES;
 use super::column_range::ColumnRange;
 use crate::exec::Exec;
 use crate::index_key::hash_code;
@@ -135,7 +135,8 @@ impl KeyRanges {
     pub(crate) fn reset(&mut self) {
         let ranges: usize =
             self.ranges.iter().map(|range| size_of::<KeyRange>() + range.allocated_bytes()).sum();
-        if ranges + self.prefixes.capacity() + self.column_range.allocated_bytes() > MAX_RETAINED_BYTES {
+        if ranges + self.prefixes.capacity() + self.column_range.allocated_bytes() > MAX_RETAINED_BUFFER_BYTES
+        {
             *self = Self::default();
         }
     }

@@ -61,7 +61,7 @@ pub trait RowSource {
 #[derive(Debug)]
 pub struct BulkInsert {
     plan: Arc<Plan>,
-    columns: Vec<usize>,
+    input_column_positions: Vec<usize>,
     freezes_rows: bool,
 }
 
@@ -71,10 +71,10 @@ impl BulkInsert {
     ///
     /// # Errors
     /// `XX000` for any other plan.
-    pub fn new(plan: Arc<Plan>, columns: Vec<usize>) -> PgResult<BulkInsert> {
+    pub fn new(plan: Arc<Plan>, input_column_positions: Vec<usize>) -> PgResult<BulkInsert> {
         match &plan.nodes[plan.root.index()].kind {
             NodeKind::ModifyTable(node) if node.on_conflict.is_none() && !node.reads_modified_rows() => {
-                Ok(BulkInsert { plan, columns, freezes_rows: false })
+                Ok(BulkInsert { plan, input_column_positions, freezes_rows: false })
             }
             _ => Err(PgError::internal("only a plain INSERT can be fed")),
         }
@@ -126,11 +126,11 @@ impl BulkInsert {
         let freezes_rows = self.freezes_rows && !has_insert_trigger(node);
         let mut batch = InsertBatch {
             freezes_rows,
-            is_append_only: is_new_storage(x, &target.table.table.heap),
+            is_append_only: is_new_in_transaction(x, &target.table.table.heap),
             ..InsertBatch::default()
         };
         let mut params = Vec::new();
-        let formed = CopyTupleCompleter::new(node, &self.columns);
+        let formed = CopyTupleCompleter::new(node, &self.input_column_positions);
         loop {
             ctx.check_for_interrupts()?;
             params.clear();
@@ -167,7 +167,7 @@ impl BulkInsert {
 }
 
 /// Whether this transaction has created or truncated the table.
-fn is_new_storage(x: &Exec<'_>, heap: &Heap) -> bool {
+fn is_new_in_transaction(x: &Exec<'_>, heap: &Heap) -> bool {
     let creator = x.ctx.storage.engine.space().creating_xid(RelKey::main(heap.rel_node()));
     x.ctx.storage.txn.is_current_xid(Xid::new(creator))
 }
@@ -439,7 +439,7 @@ fn insert_row_by_row<'a>(
         let counts = match &node.routing {
             Some(routing) => route_and_insert(x, node, routing, &mut leaves)?,
             None if node.write_info.relation.kind == 'f' => {
-                super::foreign::change_row(x, node, node.operation)?
+                super::foreign::change_foreign_row(x, node, node.operation)?
             }
             // COPY counts a row whatever the trigger returns.
             None => super::view::fire_instead_of_triggers(x, node, node.operation).map(|_| true)?,

@@ -92,9 +92,10 @@ fn find_conflict<'a>(
                 match conflicting.in_progress_xid {
                     Some(xid) => {
                         let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
-                        txn.with_row_wait(heap.row_wait_info(conflicting.tid, RowAction::Exclude), || {
-                            txn.wait_for_insertion(xid)
-                        })?;
+                        txn.with_row_wait(
+                            heap.row_wait_info(conflicting.tid, RowAction::CheckExclusion),
+                            || txn.wait_for_insertion(xid),
+                        )?;
                     }
                     None => return Ok(Some(conflicting.tid)),
                 }
@@ -130,7 +131,7 @@ fn find_unique_conflict<'a>(
         match undecided {
             None => return Ok(Some(tid)),
             Some(xid) => {
-                let row = heap.row_wait_info(tid, RowAction::Insert { index_file: None });
+                let row = heap.row_wait_info(tid, RowAction::Insert { index_file_number: None });
                 txn.with_row_wait(row, || txn.wait_for_insertion(xid))?;
             }
         }
@@ -221,7 +222,7 @@ fn update_locked_row<'a>(
     }
     x.run(&node.generated_columns_program)?;
     // `shown` is set only for rows that were routed here from a partitioned table.
-    if !node.error_columns.is_empty() && !x.belongs_to_partition(node)? {
+    if !node.error_message_columns.is_empty() && !x.belongs_to_partition(node)? {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification")
             .detail("The result tuple would appear in a different partition than the original tuple."));
     }

@@ -71,7 +71,7 @@ pub(super) fn check_exclusion_constraint<'a>(
             Some(xid) => {
                 let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
                 txn.with_row_wait(
-                    heap.row_wait_info(conflicting.tid, redoubt_txn::RowAction::Exclude),
+                    heap.row_wait_info(conflicting.tid, redoubt_txn::RowAction::CheckExclusion),
                     || txn.wait_for_xid(xid),
                 )?;
             }

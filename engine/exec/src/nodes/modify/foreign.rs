@@ -15,7 +15,7 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_txn::Xid;
 
 /// Applies `operation` to the current row. Returns whether a row was changed.
-pub(super) fn change_row<'a>(
+pub(super) fn change_foreign_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     operation: CommandType,
@@ -62,12 +62,12 @@ pub(super) fn change_row<'a>(
     let needs_returning = node.reads_modified_rows() || node.has_triggers();
     let stored = x.ctx.storage.relations.modify_foreign_row(&ForeignChange {
         relid: node.relid,
-        user: permission_for_range(x.plan, node.range).map_or(0, |permission| permission.check_as_user),
+        user: permission_for_range(x.plan, node.rt_index).map_or(0, |permission| permission.check_as_user),
         operation,
         remote_row_id,
         row: &x.detoasted_row(node, node.new_row)?,
         written_columns,
-        ignores_conflicts: node.on_conflict.is_some(),
+        on_conflict_do_nothing: node.on_conflict.is_some(),
         is_moved_row: x.is_moving_row,
         needs_returning,
     })?;

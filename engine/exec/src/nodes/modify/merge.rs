@@ -57,7 +57,7 @@ impl ModifyTableState {
         let joined = x.save_live_slots(node.child);
         self.original_row.get_or_insert_with(|| joined.clone());
         if self.match_kind == MatchKind::Matched {
-            let newer = vec![RecheckRow::from_version(node.range, table.relid, tid, newest)];
+            let newer = vec![RecheckRow::from_version(node.rt_index, table.relid, tid, newest)];
             if !x.recheck(node.child, &node.recheck, newer, &mut self.original_row)? {
                 return Ok(false);
             }
@@ -67,7 +67,7 @@ impl ModifyTableState {
             x.restore_live_slots(node.child, joined);
             (self.match_kind, self.has_unmatched_source) = (MatchKind::NotMatchedBySource, true);
         }
-        x.replace_version(node.child, &node.recheck, table.range, (tid, newest)).map(|()| true)
+        x.replace_version(node.child, &node.recheck, table.rt_index, (tid, newest)).map(|()| true)
     }
 
     /// Performs a clause's action on the table that the row is in, or is routed to.
@@ -81,7 +81,7 @@ impl ModifyTableState {
             _ if node.write_info.relation.kind == 'v' => {
                 super::view::fire_instead_of_triggers(x, node, action)
             }
-            _ if node.write_info.relation.kind == 'f' => super::foreign::change_row(x, node, action),
+            _ if node.write_info.relation.kind == 'f' => super::foreign::change_foreign_row(x, node, action),
             (Some(routing), _) if action == CommandType::Insert => self.route_and_insert(x, node, routing),
             (_, Some(tree)) if action != CommandType::Insert => {
                 self.change_inheritance_row(x, node, tree, action)

@@ -32,7 +32,7 @@ impl ModifyTableState {
                 continue;
             }
             if self.route_and_insert(x, node, routing)? && finish_row(x, node)? {
-                check_system_columns(x, node, routing, None)?;
+                check_returning_system_columns(x, node, routing, None)?;
                 return Ok(true);
             }
         }
@@ -63,7 +63,7 @@ pub(super) fn route_and_insert<'a>(
     let leaf = &routing.leaves[at];
     if leaf.node.write_info.relation.kind == 'f' {
         copy_slots(x, &leaf.input_slots);
-        return super::foreign::change_row(x, &leaf.node, CommandType::Insert)
+        return super::foreign::change_foreign_row(x, &leaf.node, CommandType::Insert)
             .inspect(|_| copy_slots(x, &leaf.returning_copies));
     }
     let mut target = match leaves[at].take() {
@@ -86,7 +86,7 @@ pub(super) fn route_and_insert<'a>(
 /// PostgreSQL can return these columns only if it last built the tuple for a partition, not for the partitioned table.
 /// That happens in two cases. Either the destination's column order differs from the partitioned table's, or the row is
 /// moved out of a partition (`from`) that has the partitioned table's column order.
-pub(super) fn check_system_columns<'a>(
+pub(super) fn check_returning_system_columns<'a>(
     x: &mut Exec<'a>,
     node: &ModifyTable,
     routing: &'a Routing,
@@ -130,7 +130,7 @@ pub(super) fn find_leaf_partition<'a>(x: &mut Exec<'a>, mut router: &'a Router) 
 fn partition_hash(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64> {
     let mut all = 0;
     for (column, value) in router.keys.iter().zip(key).filter(|(_, value)| !value.is_null()) {
-        let Some((function, site)) = &column.hash else { return Ok(0) };
+        let Some((function, site)) = &column.hash_function else { return Ok(0) };
         let code = function(&x.call_context(*site), &[value.clone(), Datum::Int8(HASH_SEED)])?;
         all = combine_hashes(all, code.as_int8()? as u64);
     }
@@ -139,7 +139,7 @@ fn partition_hash(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgResult<u64>
 
 /// Returns the `23514` error for a row that fits no partition.
 fn no_partition_error(x: &Exec<'_>, router: &Router, key: &[Datum]) -> PgError {
-    let names: Vec<&str> = router.keys.iter().map(|key| &*key.text).collect();
+    let names: Vec<&str> = router.keys.iter().map(|key| &*key.display_text).collect();
     let text = |(column, value): (&redoubt_plan::modify::RouterKey, &Datum)| match value {
         Datum::Null => "null".to_owned(),
         value => io::output_string(value, column.type_oid, x.ctx.env).unwrap_or_else(|_| "?".to_owned()),

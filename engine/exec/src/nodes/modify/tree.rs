@@ -39,7 +39,7 @@ impl ModifyTableState {
             if self.reached_foreign_tables.insert(at) {
                 x.register_trigger_table(&table.node);
             }
-            return super::foreign::change_row(x, &table.node, operation)
+            return super::foreign::change_foreign_row(x, &table.node, operation)
                 .inspect(|_| copy_slots(x, &table.returning_copies));
         }
         let mut target = match self.inheritance_tables[at].take() {
@@ -58,7 +58,7 @@ impl ModifyTableState {
             let arrived = self.route_and_insert(x, node, routing)?;
             x.is_moving_row = false;
             if arrived {
-                super::routing::check_system_columns(x, node, routing, Some(&table.node))?;
+                super::routing::check_returning_system_columns(x, node, routing, Some(&table.node))?;
             }
             crate::referential::record_row_move(x, node, &table.node, arrived)?;
             return Ok(arrived);

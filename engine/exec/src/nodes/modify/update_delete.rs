@@ -346,7 +346,7 @@ impl ModifyTableState {
         let holds = if root.operation == CommandType::Merge {
             self.recheck_match(x, node, tid, newest)?
         } else {
-            let newer = vec![RecheckRow::from_version(root.range, node.relid, tid, newest)];
+            let newer = vec![RecheckRow::from_version(root.rt_index, node.relid, tid, newest)];
             x.recheck(root.child, &root.recheck, newer, &mut self.original_row)?
         };
         Ok(if holds { FailureAction::Retry(tid) } else { FailureAction::Skip })

@@ -32,8 +32,11 @@ impl<'a> WindowContext<'a, '_> {
         is_start: bool,
     ) -> PgResult<usize> {
         let frame = &self.node.frame;
-        let (bound, offset) =
-            if is_start { (&frame.start, &self.offsets.0) } else { (&frame.end, &self.offsets.1) };
+        let (bound, offset) = if is_start {
+            (&frame.start, &self.frame_offsets.0)
+        } else {
+            (&frame.end, &self.frame_offsets.1)
+        };
         let rows = partition.len();
         let (peers_start, peers_end) = partition.peer_group_range(row);
         let preceding = matches!(bound, CompiledFrameBound::Preceding(_));
@@ -77,9 +80,9 @@ impl<'a> WindowContext<'a, '_> {
         let column = self.slots.iter().position(|slot| *slot == key.slot).expect("keys are kept");
         let in_range = self.node.frame.in_range.as_ref().expect("planned for RANGE with an offset");
         let (function, offset) = if is_start {
-            (in_range.start.expect("the start has an offset"), &self.offsets.0)
+            (in_range.start.expect("the start has an offset"), &self.frame_offsets.0)
         } else {
-            (in_range.end.expect("the end has an offset"), &self.offsets.1)
+            (in_range.end.expect("the end has an offset"), &self.frame_offsets.1)
         };
         let subtract = preceding != key.descending;
         let less = is_start == key.descending;

@@ -15,7 +15,7 @@ use redoubt_plan::window::{BuiltinWindow, WindowAgg, WindowFunction};
 pub(super) struct WindowContext<'a, 's> {
     pub node: &'a WindowAgg,
     pub slots: &'s [Slot],
-    pub offsets: &'s (Datum, Datum),
+    pub frame_offsets: &'s (Datum, Datum),
 }
 
 /// Whether a function depends on the frame.

@@ -63,7 +63,7 @@ pub(super) struct Options {
     /// The number of bytes that are hashed to derive a key.
     pub s2k_count: usize,
     /// Whether the data has no SHA-1 integrity check (`disable-mdc`).
-    pub is_unprotected: bool,
+    pub disables_mdc: bool,
     /// The values that the `expect-NAME` options require, in the order of [`EXPECT_OPTIONS`].
     expected_values: [Option<usize>; EXPECT_OPTIONS.len()],
 }
@@ -81,7 +81,7 @@ impl Options {
             s2k_mode: 3,
             s2k_digest: DIGESTS[0].0,
             s2k_count: 1 << 17,
-            is_unprotected: false,
+            disables_mdc: false,
             expected_values: [None; EXPECT_OPTIONS.len()],
         };
         for option in text.to_ascii_lowercase().split_terminator(',') {
@@ -109,7 +109,7 @@ impl Options {
             self.s2k_count,
             self.s2k_digest.into(),
             self.uses_session_key.into(),
-            self.is_unprotected.into(),
+            self.disables_mdc.into(),
             self.compression.into(),
             self.is_unicode_mode.into(),
         ]
@@ -137,7 +137,7 @@ impl Options {
             ("convert-crlf", Ok(flag)) => self.convert_crlf = flag != 0,
             ("unicode-mode", Ok(flag)) => self.is_unicode_mode = flag != 0,
             ("sess-key", Ok(flag)) => self.uses_session_key = flag != 0,
-            ("disable-mdc", Ok(flag)) => self.is_unprotected = flag != 0,
+            ("disable-mdc", Ok(flag)) => self.disables_mdc = flag != 0,
             ("debug", _) => return Err(PgError::unsupported("the option debug of OpenPGP functions")),
             _ => return Err(illegal_argument_error()),
         }

@@ -21,7 +21,7 @@ const MIN_ELGAMAL_BITS: u32 = 1024;
 const MAX_NUMBER_BITS: usize = 8192;
 
 /// The encryption subkey of an OpenPGP key.
-pub(super) struct Key {
+pub(super) struct PgpKey {
     pub id: [u8; 8],
     algorithm: u8,
     /// The modulus: n for RSA, p for Elgamal.
@@ -32,9 +32,9 @@ pub(super) struct Key {
     secret_data: Option<Vec<u8>>,
 }
 
-impl Key {
+impl PgpKey {
     /// Extracts the encryption subkey from a transferable key, which must contain exactly one.
-    pub(super) fn parse(mut data: &[u8]) -> PgResult<Key> {
+    pub(super) fn parse(mut data: &[u8]) -> PgResult<PgpKey> {
         let (mut found, mut primary_keys) = (None, 0);
         while !data.is_empty() {
             match take_packet(&mut data)? {
@@ -43,7 +43,7 @@ impl Key {
                 }
                 (PUBLIC_KEY_TAG | SECRET_KEY_TAG, _) => primary_keys += 1,
                 (tag @ (PUBLIC_SUBKEY_TAG | SECRET_SUBKEY_TAG), body) => {
-                    if let Some(key) = Key::from_packet(&body, tag == SECRET_SUBKEY_TAG)?
+                    if let Some(key) = PgpKey::from_packet(&body, tag == SECRET_SUBKEY_TAG)?
                         && found.replace(key).is_some()
                     {
                         return Err(pgcrypto_error("Several subkeys not supported"));
@@ -57,7 +57,7 @@ impl Key {
     }
 
     /// Parses a subkey packet. Returns `None` for a signing-only key.
-    fn from_packet(body: &[u8], is_secret: bool) -> PgResult<Option<Key>> {
+    fn from_packet(body: &[u8], is_secret: bool) -> PgResult<Option<PgpKey>> {
         let mut rest = body;
         let &[4, _, _, _, _, algorithm] = take_bytes(&mut rest, 6)? else {
             return Err(pgcrypto_error("Only V4 key packets are supported"));
@@ -76,7 +76,7 @@ impl Key {
         let hashed = &body[..body.len() - rest.len()];
         let fingerprint = Sha1::digest([&[0x99][..], &(hashed.len() as u16).to_be_bytes(), hashed].concat());
         let id = *fingerprint.last_chunk().expect("a fingerprint is longer than an id");
-        Ok(Some(Key {
+        Ok(Some(PgpKey {
             id,
             algorithm,
             modulus,

@@ -26,7 +26,7 @@ pub(super) struct ParsedArray {
 
 /// Where the parser is with respect to elements and braces.
 #[derive(Clone, Copy, PartialEq)]
-enum State {
+enum ParserState {
     NoLevel,
     LevelStarted,
     InElement,
@@ -41,7 +41,7 @@ enum State {
 pub(super) struct Parser<'a> {
     body: &'a str,
     delim: char,
-    state: State,
+    state: ParserState,
     /// For each open level of braces, the number of elements or sub-arrays parsed so far.
     item_counts: Vec<i32>,
     /// For each nesting level, the length that its sub-arrays must have. It is known once the level's first sub-array
@@ -59,7 +59,7 @@ impl<'a> Parser<'a> {
         Parser {
             body,
             delim,
-            state: State::NoLevel,
+            state: ParserState::NoLevel,
             item_counts: Vec::new(),
             expected_lengths: Vec::new(),
             items: Vec::new(),
@@ -79,8 +79,8 @@ impl<'a> Parser<'a> {
 
     fn misplaced_element_error(&self) -> PgError {
         self.syntax_error(match (Behavior::StrictArrayInput.is_on(), self.state) {
-            (true, State::InElement | State::AfterQuotes) => "Incorrectly quoted array element.",
-            (true, State::AfterLevelDelimiter) => SUBARRAY_MISMATCH_DETAIL,
+            (true, ParserState::InElement | ParserState::AfterQuotes) => "Incorrectly quoted array element.",
+            (true, ParserState::AfterLevelDelimiter) => SUBARRAY_MISMATCH_DETAIL,
             _ => "Unexpected array element.",
         })
     }
@@ -98,7 +98,7 @@ impl<'a> Parser<'a> {
                 self.handle_escaped_char(escaped)?;
             } else if c == '"' {
                 self.handle_quote()?;
-            } else if self.state == State::InQuotes {
+            } else if self.state == ParserState::InQuotes {
                 self.element_texts.push(c);
             } else if c == '{' {
                 self.handle_open_brace()?;
@@ -110,7 +110,7 @@ impl<'a> Parser<'a> {
                 self.handle_delimiter()?;
             } else if is_c_space(c) {
                 // Whitespace inside an element is significant only if more characters follow it.
-                if self.state == State::InElement {
+                if self.state == ParserState::InElement {
                     self.element_texts.push(c);
                 }
             } else {
@@ -128,16 +128,17 @@ impl<'a> Parser<'a> {
     }
 
     fn may_start_element(&self) -> bool {
-        matches!(self.state, State::LevelStarted | State::AfterElementDelimiter)
+        matches!(self.state, ParserState::LevelStarted | ParserState::AfterElementDelimiter)
     }
 
     fn handle_escaped_char(&mut self, escaped: char) -> PgResult<()> {
-        if !self.may_start_element() && !matches!(self.state, State::InElement | State::InQuotes) {
+        if !self.may_start_element() && !matches!(self.state, ParserState::InElement | ParserState::InQuotes)
+        {
             return Err(Behavior::StrictArrayInput
                 .choose(self.misplaced_element_error(), self.unexpected_char_error('\\')));
         }
-        if self.state != State::InQuotes {
-            self.state = State::InElement;
+        if self.state != ParserState::InQuotes {
+            self.state = ParserState::InElement;
         }
         self.element_texts.push(escaped);
         self.current_item.quoted = true;
@@ -146,24 +147,24 @@ impl<'a> Parser<'a> {
     }
 
     fn handle_quote(&mut self) -> PgResult<()> {
-        if self.state == State::InQuotes {
-            self.state = State::AfterQuotes;
+        if self.state == ParserState::InQuotes {
+            self.state = ParserState::AfterQuotes;
             self.current_item.end = self.element_texts.len();
             return Ok(());
         }
         if !self.may_start_element() {
             return Err(self.misplaced_element_error());
         }
-        self.state = State::InQuotes;
+        self.state = ParserState::InQuotes;
         self.current_item.quoted = true;
         Ok(())
     }
 
     fn handle_plain_char(&mut self, c: char) -> PgResult<()> {
-        if !self.may_start_element() && self.state != State::InElement {
+        if !self.may_start_element() && self.state != ParserState::InElement {
             return Err(self.misplaced_element_error());
         }
-        self.state = State::InElement;
+        self.state = ParserState::InElement;
         self.element_texts.push(c);
         self.current_item.end = self.element_texts.len();
         Ok(())
@@ -174,13 +175,16 @@ impl<'a> Parser<'a> {
         if is_too_deep && Behavior::StrictArrayInput.is_on() {
             return Err(self.syntax_error(SUBARRAY_MISMATCH_DETAIL));
         }
-        if !matches!(self.state, State::NoLevel | State::LevelStarted | State::AfterLevelDelimiter) {
+        if !matches!(
+            self.state,
+            ParserState::NoLevel | ParserState::LevelStarted | ParserState::AfterLevelDelimiter
+        ) {
             return Err(self.unexpected_char_error('{'));
         }
         if self.item_counts.len() >= MAX_DIMENSIONS {
             return Err(too_many_dimensions_error(self.item_counts.len() + 1));
         }
-        self.state = State::LevelStarted;
+        self.state = ParserState::LevelStarted;
         self.item_counts.push(0);
         if self.expected_lengths.len() < self.item_counts.len() {
             self.expected_lengths.push(None);
@@ -190,7 +194,7 @@ impl<'a> Parser<'a> {
 
     /// Finishes the current element, if there is one.
     fn finish_item(&mut self) -> PgResult<()> {
-        if !matches!(self.state, State::InElement | State::AfterQuotes) {
+        if !matches!(self.state, ParserState::InElement | ParserState::AfterQuotes) {
             return Ok(());
         }
         let depth = self.item_counts.len();
@@ -209,11 +213,11 @@ impl<'a> Parser<'a> {
 
     fn handle_delimiter(&mut self) -> PgResult<()> {
         match self.state {
-            State::InElement | State::AfterQuotes => {
+            ParserState::InElement | ParserState::AfterQuotes => {
                 self.finish_item()?;
-                self.state = State::AfterElementDelimiter;
+                self.state = ParserState::AfterElementDelimiter;
             }
-            State::LevelCompleted => self.state = State::AfterLevelDelimiter,
+            ParserState::LevelCompleted => self.state = ParserState::AfterLevelDelimiter,
             _ => return Err(self.unexpected_char_error(self.delim)),
         }
         Ok(())
@@ -222,14 +226,17 @@ impl<'a> Parser<'a> {
     /// Handles a closing brace. Returns true if it closed the outermost level.
     fn handle_close_brace(&mut self) -> PgResult<bool> {
         let empty_array = (self.item_counts.len() == 1 || Behavior::StrictArrayInput.is_on())
-            && self.state == State::LevelStarted;
+            && self.state == ParserState::LevelStarted;
         if !empty_array
-            && !matches!(self.state, State::InElement | State::AfterQuotes | State::LevelCompleted)
+            && !matches!(
+                self.state,
+                ParserState::InElement | ParserState::AfterQuotes | ParserState::LevelCompleted
+            )
         {
             return Err(self.unexpected_char_error('}'));
         }
         self.finish_item()?;
-        self.state = State::LevelCompleted;
+        self.state = ParserState::LevelCompleted;
         let Some(count) = self.item_counts.pop() else {
             return Err(self.syntax_error("Unmatched \"}\" character."));
         };

@@ -1,6 +1,6 @@
 //! The differences between individual glibc locales and their common base order.
 
-use super::Release;
+use super::GlibcRelease;
 
 /// The languages whose alphabets have additional letters. The sort position of those letters is taken from ICU's rules
 /// for the language.
@@ -12,7 +12,7 @@ const LANGUAGES_WITH_EXTRA_LETTERS: [&str; 30] = [
 /// The properties of a locale's language that determine its sort order. Most locales have the same values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Language {
-    pub(super) release: Release,
+    pub(super) release: GlibcRelease,
     /// The code of the language whose alphabet the locale uses, or `und` (undetermined) for the default alphabet.
     pub(super) alphabet: &'static str,
     /// Whether the accents of a Latin word are compared from the last to the first.
@@ -22,8 +22,8 @@ pub(crate) struct Language {
 
 impl Language {
     /// Returns the properties of a locale such as `de_DE`.
-    pub(in crate::collation) fn for_locale(locale: &str, release: Release) -> Language {
-        let (language, is_old) = (locale.split('_').next().unwrap_or(locale), release == Release::V2_26);
+    pub(in crate::collation) fn for_locale(locale: &str, release: GlibcRelease) -> Language {
+        let (language, is_old) = (locale.split('_').next().unwrap_or(locale), release == GlibcRelease::V2_26);
         let alphabet = match language {
             "es" if is_old && !matches!(locale, "es_US" | "es_EC") => "und",
             "an" | "ast" | "ca" | "gl" | "oc" if !is_old => "es",
@@ -46,7 +46,7 @@ impl Language {
     }
 
     pub(super) fn is_before_2_28(self) -> bool {
-        self.release == Release::V2_26
+        self.release == GlibcRelease::V2_26
     }
 
     /// Returns the characters that the locale defines, as a regular expression class. All other characters are ignored

@@ -1,7 +1,7 @@
 //! A language's collation elements, with their weights encoded as bytes. The table is computed on first use.
 
 use super::weights::{AccentWeight, HAN_CHARS, LetterWeight, WeightCalculator, Weights};
-use super::{Language, Release};
+use super::{GlibcRelease, Language};
 use icu_normalizer::DecomposingNormalizerBorrowed;
 use regex_syntax::hir::{Class, HirKind};
 use rustc_hash::FxHashMap;
@@ -45,7 +45,7 @@ pub(super) enum FourthLevelWeight {
 
 /// One or more characters that sort as a unit.
 #[derive(Clone, Default)]
-pub(super) struct Element {
+pub(super) struct CollationElement {
     pub letter_weights: SmallVec<[u8; 8]>,
     /// The sort ranks of the collation element's accents; 0 means no accent.
     pub accent_ranks: SmallVec<[u16; 4]>,
@@ -62,10 +62,10 @@ pub(super) struct Element {
 
 /// The weight table that defines one language's sort order.
 pub(crate) struct WeightTable {
-    pub(super) release: Release,
+    pub(super) release: GlibcRelease,
     /// All collation elements. A character that the locale does not define is represented by element 0, repeated once
     /// for each of the character's bytes.
-    elements: Vec<Element>,
+    elements: Vec<CollationElement>,
     /// Indexes into `elements`, by code point.
     element_index_by_char: Vec<u32>,
     /// The index in `elements` of each contraction: two or three characters that sort as a unit.
@@ -88,10 +88,10 @@ impl WeightTable {
         }]);
         let mut table = WeightTable {
             release: language.release,
-            elements: vec![Element {
+            elements: vec![CollationElement {
                 fourth_level: unknown,
                 has_backward_accents: true,
-                ..Element::default()
+                ..CollationElement::default()
             }],
             element_index_by_char: vec![0; 128],
             contractions: FxHashMap::default(),
@@ -110,7 +110,7 @@ impl WeightTable {
         let accents: Vec<&AccentWeight> = BTreeSet::from_iter(accents).into_iter().collect();
         for (text, weights) in &weighed {
             let rank = |accent: &AccentWeight| accents.partition_point(|other| *other < accent) as u16;
-            let element = Element {
+            let element = CollationElement {
                 letter_weights: weights
                     .letters
                     .iter()
@@ -119,14 +119,14 @@ impl WeightTable {
                 accent_ranks: weights.accents.iter().map(rank).collect(),
                 case_weights: weights.cases[..].into(),
                 has_backward_accents: weights.has_backward_accents,
-                ..Element::default()
+                ..CollationElement::default()
             };
             table.add_element(text, element, weights, weights.second_accent.as_ref().map(rank));
         }
         if matches!(language.alphabet, "ja" | "ko") {
             let letter =
                 if language.alphabet == "ja" { smallvec![MIN_WEIGHT_BYTE] } else { smallvec![u8::MAX; 3] };
-            table.elements[0] = Element { letter_weights: letter, ..Element::default() };
+            table.elements[0] = CollationElement { letter_weights: letter, ..CollationElement::default() };
         }
         table
     }
@@ -165,7 +165,7 @@ impl WeightTable {
     fn add_element(
         &mut self,
         text: &str,
-        mut element: Element,
+        mut element: CollationElement,
         weights: &Weights,
         second_accent: Option<u16>,
     ) {
@@ -195,7 +195,7 @@ impl WeightTable {
                 None if first == ' ' && element.case_weights.is_empty() => {
                     FourthLevelWeight::BelowCommon(smallvec![BLANK_WEIGHT])
                 }
-                None if self.release == Release::V2_26
+                None if self.release == GlibcRelease::V2_26
                     || element.case_weights.is_empty()
                     || weights.is_tailored =>
                 {
@@ -220,9 +220,11 @@ impl WeightTable {
 
     fn symbol_or_mark_weight(&self, c: char, accent: Option<u16>) -> SmallVec<[u8; 8]> {
         let class = match (self.release, accent) {
-            (Release::V2_26, _) if c.is_control() => CONTROL_WEIGHT_2_26,
-            (Release::V2_28, Some(rank)) => return ranked_weight(COMBINING_MARK_WEIGHT, rank),
-            (Release::V2_28, None) if WeightCalculator::is_completely_ignorable(c) => CONTROL_CHAR_WEIGHT,
+            (GlibcRelease::V2_26, _) if c.is_control() => CONTROL_WEIGHT_2_26,
+            (GlibcRelease::V2_28, Some(rank)) => return ranked_weight(COMBINING_MARK_WEIGHT, rank),
+            (GlibcRelease::V2_28, None) if WeightCalculator::is_completely_ignorable(c) => {
+                CONTROL_CHAR_WEIGHT
+            }
             _ => SYMBOL_WEIGHT,
         };
         [class].into_iter().chain(c.to_string().bytes()).collect()
@@ -235,12 +237,12 @@ impl WeightTable {
 
     /// Whether this byte of a text always ends a collation element (a unit of sorting), regardless of what follows it.
     #[inline]
-    pub(super) fn ends_element(&self, byte: u8) -> bool {
+    pub(super) fn ends_collation_element(&self, byte: u8) -> bool {
         byte.is_ascii() && !self.elements[self.element_index(byte.into())].may_continue_contraction
     }
 
     #[inline]
-    pub(super) fn elements<'t>(&'t self, text: &str) -> impl Iterator<Item = &'t Element> {
+    pub(super) fn elements<'t>(&'t self, text: &str) -> impl Iterator<Item = &'t CollationElement> {
         let (mut chars, mut unknown_bytes) = (text.chars(), 0);
         std::iter::from_fn(move || {
             if unknown_bytes > 0 {

@@ -2,7 +2,7 @@
 
 use super::{DecodedKind, Decoder, seen};
 use crate::datetime::scan::{DateTimeError, DateWord, FieldKind, SpecialValue, Unit, date_word};
-use crate::datetime::zone::{NamedZone, current_time};
+use crate::datetime::zone::{NamedZone, transaction_local_time};
 use crate::timezone::Zone;
 use redoubt_version::Behavior;
 
@@ -81,7 +81,7 @@ impl Decoder<'_> {
     }
 
     fn apply_special_value(&mut self, special: SpecialValue) -> Result<u32, DateTimeError> {
-        let (now, west_s) = current_time(self.env);
+        let (now, west_s) = transaction_local_time(self.env);
         if matches!(
             special,
             SpecialValue::Now | SpecialValue::Today | SpecialValue::Tomorrow | SpecialValue::Yesterday

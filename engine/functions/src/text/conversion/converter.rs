@@ -87,7 +87,7 @@ impl Converter {
             && !own.is_ascii()
             && own.len() < bytes.len()
         {
-            let pairs = self.to.table()?.two_char_codes.iter().map(|(_, pair)| pair.as_bytes());
+            let pairs = self.to.code_table()?.two_char_codes.iter().map(|(_, pair)| pair.as_bytes());
             for pair in pairs.filter(|pair| pair.starts_with(own)) {
                 if pair[own.len()..]
                     == *self.from.first_character(self.byte_structure, &bytes[own.len()..])?
@@ -134,7 +134,7 @@ fn convert_via_unicode(
     }
     text.clear();
     match from.needs_conversion() {
-        true => from.table().ok()?.decode_char(own, text)?,
+        true => from.code_table().ok()?.decode_char(own, text)?,
         false => text.push_str(std::str::from_utf8(own).ok()?),
     }
     let start = out.len();

@@ -15,11 +15,11 @@ pub(super) struct EncodingInfo {
     /// Alternative names, in lower case and without punctuation.
     pub aliases: &'static [&'static str],
     pub max_char_bytes: u8,
-    pub table_source: TableSource,
+    pub table_source: CodeTableSource,
 }
 
 /// The source of an encoding's character table.
-pub(super) enum TableSource {
+pub(super) enum CodeTableSource {
     /// The bytes are treated as UTF-8, without conversion.
     Unconverted,
     /// One of the ISO 8859 encodings, identified by its label in the WHATWG Encoding Standard. 0x80 to 0x9F are control
@@ -231,75 +231,75 @@ const fn encoding_info(
     name: &'static str,
     aliases: &'static [&'static str],
     max_char_bytes: u8,
-    table_source: TableSource,
+    table_source: CodeTableSource,
 ) -> EncodingInfo {
     EncodingInfo { name, aliases, max_char_bytes, table_source }
 }
 
 /// All encodings, indexed by their number in `pg_database.encoding`.
 pub(super) static ENCODINGS: [EncodingInfo; 42] = [
-    encoding_info("SQL_ASCII", &[], 1, TableSource::Unconverted),
-    encoding_info("EUC_JP", &[], 3, TableSource::Whatwg("euc-jp", &EUC_JP)),
-    encoding_info("EUC_CN", &[], 2, TableSource::Whatwg("gbk", &EUC_CN)),
-    encoding_info("EUC_KR", &[], 3, TableSource::Whatwg("euc-kr", &EUC_KR)),
-    encoding_info("EUC_TW", &[], 4, TableSource::Missing),
-    encoding_info("EUC_JIS_2004", &[], 3, TableSource::Jis2004(&EUC_JIS_2004)),
-    encoding_info("UTF8", &["unicode"], 4, TableSource::Unconverted),
-    encoding_info("MULE_INTERNAL", &[], 4, TableSource::Mule),
-    encoding_info("LATIN1", &["iso88591"], 1, TableSource::Iso8859("iso-8859-1")),
-    encoding_info("LATIN2", &["iso88592"], 1, TableSource::Iso8859("iso-8859-2")),
-    encoding_info("LATIN3", &["iso88593"], 1, TableSource::Iso8859("iso-8859-3")),
-    encoding_info("LATIN4", &["iso88594"], 1, TableSource::Iso8859("iso-8859-4")),
-    encoding_info("LATIN5", &["iso88599"], 1, TableSource::Iso8859("iso-8859-9")),
-    encoding_info("LATIN6", &["iso885910"], 1, TableSource::Iso8859("iso-8859-10")),
-    encoding_info("LATIN7", &["iso885913"], 1, TableSource::Iso8859("iso-8859-13")),
-    encoding_info("LATIN8", &["iso885914"], 1, TableSource::Iso8859("iso-8859-14")),
-    encoding_info("LATIN9", &["iso885915"], 1, TableSource::Iso8859("iso-8859-15")),
-    encoding_info("LATIN10", &["iso885916"], 1, TableSource::Iso8859("iso-8859-16")),
-    encoding_info("WIN1256", &["windows1256"], 1, TableSource::Whatwg("windows-1256", &NO_DIFFERENCES)),
+    encoding_info("SQL_ASCII", &[], 1, CodeTableSource::Unconverted),
+    encoding_info("EUC_JP", &[], 3, CodeTableSource::Whatwg("euc-jp", &EUC_JP)),
+    encoding_info("EUC_CN", &[], 2, CodeTableSource::Whatwg("gbk", &EUC_CN)),
+    encoding_info("EUC_KR", &[], 3, CodeTableSource::Whatwg("euc-kr", &EUC_KR)),
+    encoding_info("EUC_TW", &[], 4, CodeTableSource::Missing),
+    encoding_info("EUC_JIS_2004", &[], 3, CodeTableSource::Jis2004(&EUC_JIS_2004)),
+    encoding_info("UTF8", &["unicode"], 4, CodeTableSource::Unconverted),
+    encoding_info("MULE_INTERNAL", &[], 4, CodeTableSource::Mule),
+    encoding_info("LATIN1", &["iso88591"], 1, CodeTableSource::Iso8859("iso-8859-1")),
+    encoding_info("LATIN2", &["iso88592"], 1, CodeTableSource::Iso8859("iso-8859-2")),
+    encoding_info("LATIN3", &["iso88593"], 1, CodeTableSource::Iso8859("iso-8859-3")),
+    encoding_info("LATIN4", &["iso88594"], 1, CodeTableSource::Iso8859("iso-8859-4")),
+    encoding_info("LATIN5", &["iso88599"], 1, CodeTableSource::Iso8859("iso-8859-9")),
+    encoding_info("LATIN6", &["iso885910"], 1, CodeTableSource::Iso8859("iso-8859-10")),
+    encoding_info("LATIN7", &["iso885913"], 1, CodeTableSource::Iso8859("iso-8859-13")),
+    encoding_info("LATIN8", &["iso885914"], 1, CodeTableSource::Iso8859("iso-8859-14")),
+    encoding_info("LATIN9", &["iso885915"], 1, CodeTableSource::Iso8859("iso-8859-15")),
+    encoding_info("LATIN10", &["iso885916"], 1, CodeTableSource::Iso8859("iso-8859-16")),
+    encoding_info("WIN1256", &["windows1256"], 1, CodeTableSource::Whatwg("windows-1256", &NO_DIFFERENCES)),
     encoding_info(
         "WIN1258",
         &["abc", "tcvn", "tcvn5712", "vscii", "windows1258"],
         1,
-        TableSource::Whatwg("windows-1258", &NO_DIFFERENCES),
+        CodeTableSource::Whatwg("windows-1258", &NO_DIFFERENCES),
     ),
-    encoding_info("WIN866", &["alt", "windows866"], 1, TableSource::Whatwg("ibm866", &NO_DIFFERENCES)),
-    encoding_info("WIN874", &["windows874"], 1, TableSource::Whatwg("windows-874", &NO_DIFFERENCES)),
-    encoding_info("KOI8R", &["koi8"], 1, TableSource::Whatwg("koi8-r", &NO_DIFFERENCES)),
+    encoding_info("WIN866", &["alt", "windows866"], 1, CodeTableSource::Whatwg("ibm866", &NO_DIFFERENCES)),
+    encoding_info("WIN874", &["windows874"], 1, CodeTableSource::Whatwg("windows-874", &NO_DIFFERENCES)),
+    encoding_info("KOI8R", &["koi8"], 1, CodeTableSource::Whatwg("koi8-r", &NO_DIFFERENCES)),
     encoding_info(
         "WIN1251",
         &["win", "windows1251"],
         1,
-        TableSource::Whatwg("windows-1251", &NO_DIFFERENCES),
+        CodeTableSource::Whatwg("windows-1251", &NO_DIFFERENCES),
     ),
-    encoding_info("WIN1252", &["windows1252"], 1, TableSource::Whatwg("windows-1252", &NO_DIFFERENCES)),
-    encoding_info("ISO_8859_5", &[], 1, TableSource::Iso8859("iso-8859-5")),
-    encoding_info("ISO_8859_6", &[], 1, TableSource::Iso8859("iso-8859-6")),
-    encoding_info("ISO_8859_7", &[], 1, TableSource::Iso8859("iso-8859-7")),
-    encoding_info("ISO_8859_8", &[], 1, TableSource::Iso8859("iso-8859-8")),
-    encoding_info("WIN1250", &["windows1250"], 1, TableSource::Whatwg("windows-1250", &NO_DIFFERENCES)),
-    encoding_info("WIN1253", &["windows1253"], 1, TableSource::Whatwg("windows-1253", &NO_DIFFERENCES)),
-    encoding_info("WIN1254", &["windows1254"], 1, TableSource::Whatwg("windows-1254", &NO_DIFFERENCES)),
-    encoding_info("WIN1255", &["windows1255"], 1, TableSource::Whatwg("windows-1255", &WIN1255)),
-    encoding_info("WIN1257", &["windows1257"], 1, TableSource::Whatwg("windows-1257", &NO_DIFFERENCES)),
-    encoding_info("KOI8U", &[], 1, TableSource::Whatwg("koi8-u", &KOI8U)),
+    encoding_info("WIN1252", &["windows1252"], 1, CodeTableSource::Whatwg("windows-1252", &NO_DIFFERENCES)),
+    encoding_info("ISO_8859_5", &[], 1, CodeTableSource::Iso8859("iso-8859-5")),
+    encoding_info("ISO_8859_6", &[], 1, CodeTableSource::Iso8859("iso-8859-6")),
+    encoding_info("ISO_8859_7", &[], 1, CodeTableSource::Iso8859("iso-8859-7")),
+    encoding_info("ISO_8859_8", &[], 1, CodeTableSource::Iso8859("iso-8859-8")),
+    encoding_info("WIN1250", &["windows1250"], 1, CodeTableSource::Whatwg("windows-1250", &NO_DIFFERENCES)),
+    encoding_info("WIN1253", &["windows1253"], 1, CodeTableSource::Whatwg("windows-1253", &NO_DIFFERENCES)),
+    encoding_info("WIN1254", &["windows1254"], 1, CodeTableSource::Whatwg("windows-1254", &NO_DIFFERENCES)),
+    encoding_info("WIN1255", &["windows1255"], 1, CodeTableSource::Whatwg("windows-1255", &WIN1255)),
+    encoding_info("WIN1257", &["windows1257"], 1, CodeTableSource::Whatwg("windows-1257", &NO_DIFFERENCES)),
+    encoding_info("KOI8U", &[], 1, CodeTableSource::Whatwg("koi8-u", &KOI8U)),
     encoding_info(
         "SJIS",
         &["shiftjis", "mskanji", "win932", "windows932"],
         2,
-        TableSource::Whatwg("shift_jis", &SJIS),
+        CodeTableSource::Whatwg("shift_jis", &SJIS),
     ),
-    encoding_info("BIG5", &["win950", "windows950"], 2, TableSource::Whatwg("big5", &BIG5)),
-    encoding_info("GBK", &["win936", "windows936"], 2, TableSource::Whatwg("gbk", &GBK)),
-    encoding_info("UHC", &["win949", "windows949"], 2, TableSource::Whatwg("euc-kr", &UHC)),
-    encoding_info("GB18030", &[], 4, TableSource::Whatwg("gb18030", &GB18030)),
-    encoding_info("JOHAB", &[], 3, TableSource::Missing),
-    encoding_info("SHIFT_JIS_2004", &[], 2, TableSource::Jis2004(&SHIFT_JIS_2004)),
+    encoding_info("BIG5", &["win950", "windows950"], 2, CodeTableSource::Whatwg("big5", &BIG5)),
+    encoding_info("GBK", &["win936", "windows936"], 2, CodeTableSource::Whatwg("gbk", &GBK)),
+    encoding_info("UHC", &["win949", "windows949"], 2, CodeTableSource::Whatwg("euc-kr", &UHC)),
+    encoding_info("GB18030", &[], 4, CodeTableSource::Whatwg("gb18030", &GB18030)),
+    encoding_info("JOHAB", &[], 3, CodeTableSource::Missing),
+    encoding_info("SHIFT_JIS_2004", &[], 2, CodeTableSource::Jis2004(&SHIFT_JIS_2004)),
 ];
 
-impl TableSource {
+impl CodeTableSource {
     pub(super) fn ascii_aliases(&self) -> Vec<(char, char)> {
-        let (TableSource::Whatwg(_, differences) | TableSource::Jis2004(differences)) = self else {
+        let (CodeTableSource::Whatwg(_, differences) | CodeTableSource::Jis2004(differences)) = self else {
             return Vec::new();
         };
         let written = differences.encode_overrides.iter().flat_map(|(run, first)| run.clone().zip(*first..));
@@ -308,13 +308,13 @@ impl TableSource {
 
     pub(super) fn byte_structure(&self) -> Option<ByteStructure> {
         match self {
-            TableSource::Unconverted => Some(ByteStructure::Utf8),
-            TableSource::Iso8859(_) => Some(ByteStructure::SingleByte),
-            TableSource::Whatwg(_, differences) | TableSource::Jis2004(differences) => {
+            CodeTableSource::Unconverted => Some(ByteStructure::Utf8),
+            CodeTableSource::Iso8859(_) => Some(ByteStructure::SingleByte),
+            CodeTableSource::Whatwg(_, differences) | CodeTableSource::Jis2004(differences) => {
                 Some(differences.byte_structure)
             }
-            TableSource::Mule => Some(ByteStructure::Mule),
-            TableSource::Missing => None,
+            CodeTableSource::Mule => Some(ByteStructure::Mule),
+            CodeTableSource::Missing => None,
         }
     }
 }
@@ -374,15 +374,15 @@ pub(super) fn code_to_bytes(code: u32) -> impl Iterator<Item = u8> {
 }
 
 impl CodeTable {
-    pub(super) fn from_source(form: &TableSource) -> Option<CodeTable> {
+    pub(super) fn from_source(form: &CodeTableSource) -> Option<CodeTable> {
         const ISO_8859_DIFFERENCES: WhatwgDifferences =
             WhatwgDifferences { remapped_codes: &[(0x80..=0x9F, '\u{80}')], ..NO_DIFFERENCES };
         let of_web = |label: &str| encoding_rs::Encoding::for_label(label.as_bytes());
         let (web, differences) = match form {
-            TableSource::Iso8859(label) => (Some(of_web(label)?), &ISO_8859_DIFFERENCES),
-            TableSource::Whatwg(label, differences) => (Some(of_web(label)?), *differences),
-            TableSource::Jis2004(differences) => (None, *differences),
-            TableSource::Unconverted | TableSource::Mule | TableSource::Missing => return None,
+            CodeTableSource::Iso8859(label) => (Some(of_web(label)?), &ISO_8859_DIFFERENCES),
+            CodeTableSource::Whatwg(label, differences) => (Some(of_web(label)?), *differences),
+            CodeTableSource::Jis2004(differences) => (None, *differences),
+            CodeTableSource::Unconverted | CodeTableSource::Mule | CodeTableSource::Missing => return None,
         };
         let (byte_structure, mut two_char_codes) = (differences.byte_structure, Vec::new());
         let mut char_by_code = match web {

@@ -85,7 +85,7 @@ impl CtypeRules {
             return c.to_ascii_lowercase();
         }
         // Only the dotted capital I maps to more than one character: an i, and a combining dot that is dropped.
-        mapping_if_supported(self, c, c.to_lowercase().next())
+        case_mapping_if_supported(self, c, c.to_lowercase().next())
     }
 
     pub(crate) fn upper(self, c: char) -> char {
@@ -101,7 +101,7 @@ impl CtypeRules {
             _ if full.len() == 1 => full.next(),
             _ => None,
         };
-        mapping_if_supported(self, c, single)
+        case_mapping_if_supported(self, c, single)
     }
 
     /// Converts a text to lower case, as SQL's `lower` does.
@@ -164,7 +164,7 @@ fn contains(class: &ClassUnicode, c: char) -> bool {
     ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
 }
 
-fn mapping_if_supported(letters: CtypeRules, c: char, other: Option<char>) -> char {
+fn case_mapping_if_supported(letters: CtypeRules, c: char, other: Option<char>) -> char {
     let known = CHARS_IN_VERSION.class_for(letters);
     other.filter(|other| *other != c && contains(known, c) && contains(known, *other)).unwrap_or(c)
 }

@@ -26,7 +26,7 @@ impl<'a> ExcerptSelector<'a> {
             tokens,
             limits,
             words_before: sums(HeadlineToken::is_word),
-            hits_before: sums(HeadlineToken::is_hit),
+            hits_before: sums(HeadlineToken::is_query_match),
         }
     }
 
@@ -34,7 +34,7 @@ impl<'a> ExcerptSelector<'a> {
     pub(super) fn choose_shown_tokens(&self, covers: &[Range<usize>]) -> Vec<bool> {
         let mut shown = vec![false; self.tokens.len()];
         if self.limits.max_fragments > 0 && !covers.is_empty() {
-            self.show_fragments(covers, &mut shown);
+            self.mark_fragments_shown(covers, &mut shown);
             return shown;
         }
         let best =
@@ -77,7 +77,7 @@ impl<'a> ExcerptSelector<'a> {
             .unwrap_or(earliest)..end
     }
 
-    fn show_fragments(&self, covers: &[Range<usize>], shown: &mut [bool]) {
+    fn mark_fragments_shown(&self, covers: &[Range<usize>], shown: &mut [bool]) {
         let (mut fragments, mut seen) = (Vec::new(), BTreeSet::new());
         for cover in covers {
             let mut start = cover.start;
@@ -101,7 +101,7 @@ impl<'a> ExcerptSelector<'a> {
     /// Returns the longest leading part of the token range `rest` that fits in one headline fragment, and that starts
     /// and ends at a query match.
     fn first_fragment(&self, rest: Range<usize>) -> Fragment {
-        let is_hit = |at: &usize| self.tokens[*at].is_hit();
+        let is_hit = |at: &usize| self.tokens[*at].is_query_match();
         let start = rest.clone().find(is_hit).unwrap_or(rest.end - 1);
         let counted = start..self.skip_words_forward(start, self.limits.max_words).min(rest.end);
         let (hit_count, remaining_word_budget) =
@@ -138,7 +138,8 @@ impl<'a> ExcerptSelector<'a> {
         let piece = &self.tokens[at];
         let says_little =
             matches!(piece.kind, Scientific | Version | Decimal | Signed | Unsigned | Protocol | Entity);
-        piece.is_hit() || piece.is_word() && !says_little && piece.text.len() > self.limits.short_word_bytes
+        piece.is_query_match()
+            || piece.is_word() && !says_little && piece.text.len() > self.limits.short_word_bytes
     }
 
     fn word_count(&self, range: &Range<usize>) -> usize {

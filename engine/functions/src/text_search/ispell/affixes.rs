@@ -58,7 +58,7 @@ pub(super) struct Affixes {
     notation: FlagNotation,
     /// The sets of affix flags that Hunspell's `AF` (alias) lines define, indexed by alias number. The first entry
     /// means no flags.
-    aliases: Vec<String>,
+    flag_set_aliases: Vec<String>,
 }
 
 /// The properties shared by all affix rules that are defined under one affix flag.
@@ -87,8 +87,10 @@ impl Affixes {
             match line[..] {
                 ["FLAG", "long", ..] => self.notation = FlagNotation::TwoLetters,
                 ["FLAG", "num", ..] => self.notation = FlagNotation::Number,
-                ["AF", _count, ..] if self.aliases.is_empty() => self.aliases.push(String::new()),
-                ["AF", flags, ..] => self.aliases.push(flags.into()),
+                ["AF", _count, ..] if self.flag_set_aliases.is_empty() => {
+                    self.flag_set_aliases.push(String::new())
+                }
+                ["AF", flags, ..] => self.flag_set_aliases.push(flags.into()),
                 _ => {}
             }
         }
@@ -185,10 +187,10 @@ impl Affixes {
     /// Resolves an alias for a set of affix flags. If the affix file defines aliases in `AF` lines, `written` is the
     /// number of such an alias.
     pub(super) fn resolve_flag_alias<'a>(&'a self, written: &'a str) -> PgResult<&'a str> {
-        if self.aliases.is_empty() || written.is_empty() {
+        if self.flag_set_aliases.is_empty() || written.is_empty() {
             return Ok(written);
         }
-        let found = written.parse::<usize>().ok().and_then(|number| self.aliases.get(number));
+        let found = written.parse::<usize>().ok().and_then(|number| self.flag_set_aliases.get(number));
         found
             .map(String::as_str)
             .ok_or_else(|| malformed_file_error(format!("invalid affix alias \"{written}\"")))
@@ -206,7 +208,7 @@ impl Affixes {
         flags.ok_or_else(|| malformed_file_error(format!("invalid affix flag \"{written}\"")))
     }
 
-    pub(super) fn word_positions(&self, flags: &[AffixFlag]) -> CompoundPositions {
+    pub(super) fn allowed_compound_positions(&self, flags: &[AffixFlag]) -> CompoundPositions {
         allowed_positions(self.compound_bits(flags) & !COMPOUND_PERMITTED)
     }
 

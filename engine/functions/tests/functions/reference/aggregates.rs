@@ -133,14 +133,14 @@ fn aggregate_calls() {
             };
             let pools: Vec<Vec<&str>> = args.iter().map(|&oid| pools::sample_inputs(oid)).collect();
             if pools.iter().all(|pool| !pool.is_empty()) {
-                compare(&mut client, &mut report, &aggregate, &args, result, &pools, &env);
+                compare_aggregate(&mut client, &mut report, &aggregate, &args, result, &pools, &env);
             }
         }
     }
     report.finish();
 }
 
-fn compare(
+fn compare_aggregate(
     client: &mut Client,
     report: &mut Report,
     aggregate: &Aggregate,
@@ -172,7 +172,7 @@ fn compare(
             .collect();
         let ours = parsed.and_then(|rows| run(aggregate, args, result, &rows, env));
         let ours = format_local_result(ours, result, env);
-        report.compare(
+        report.compare_and_record(
             &format!("{} {}", aggregate.name, aggregate.transition_symbol),
             || sql.clone(),
             &ours,
@@ -273,7 +273,7 @@ fn set_returning_calls() {
                     .join(" | "),
                 Err(error) => format_local_result(Err(error), result, &env),
             };
-            report.compare(&text(0), || sql.clone(), &ours, &format_server_result(&answer));
+            report.compare_and_record(&text(0), || sql.clone(), &ours, &format_server_result(&answer));
         }
     }
     report.finish();

@@ -469,7 +469,7 @@ pub fn edge_case_inputs(type_oid: u32) -> Vec<&'static str> {
 }
 
 /// Names of date and time units, some of them wrong.
-pub fn units() -> &'static [&'static str] {
+pub fn datetime_unit_names() -> &'static [&'static str] {
     &[
         "microseconds",
         "milliseconds",

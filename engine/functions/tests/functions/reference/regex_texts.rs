@@ -204,7 +204,7 @@ pub const PATTERNS: &[&str] = &[
     "(x)?(a)",
 ];
 
-pub const TEXTS: &[&str] = &[
+pub const SUBJECT_TEXTS: &[&str] = &[
     "",
     "a",
     "b",

@@ -10,7 +10,7 @@ use super::inputs::node_keys;
 use super::{ColumnSource, Layout, Line, LineRole, is_append};
 use crate::explain::node_range;
 use crate::node::{NodeId, NodeKind, children};
-use crate::planner::prep::copies::{self, ColumnUses};
+use crate::planner::prep::copies::{self, ColumnReferenceCounts};
 use crate::projection::{Projection, ProjectionKind};
 use crate::range::RangeKind;
 use redoubt_analyze::query::Expr;
@@ -117,7 +117,7 @@ impl<'a> Layout<'a> {
                 if self.needs_no_projection(&request, range, &targets, below) =>
             {
                 let top = self.add_query_level(below, targets.clone())?;
-                self.define_source(range, self.computing_line(top), ColumnSource::Values(targets));
+                self.record_column_source(range, self.computing_line(top), ColumnSource::Values(targets));
                 Ok(top)
             }
             ProjectionKind::Subquery { range, .. } => {
@@ -131,7 +131,7 @@ impl<'a> Layout<'a> {
                     return Ok(top);
                 }
                 let top = self.add_subquery_scan(below, request.row, range, targets)?;
-                self.define_source(result, top, ColumnSource::Values(all_columns(self.plan, range)));
+                self.record_column_source(result, top, ColumnSource::Values(all_columns(self.plan, range)));
                 Ok(top)
             }
         }
@@ -164,7 +164,7 @@ impl<'a> Layout<'a> {
     ) -> PgResult<usize> {
         request.row.iter_mut().for_each(|expr| substitute(expr, range, &values));
         let top = self.add_projected_node(stage, OutputRequest { leading_columns: None, ..request })?;
-        self.define_source(range, self.computing_line(top), ColumnSource::Values(values));
+        self.record_column_source(range, self.computing_line(top), ColumnSource::Values(values));
         Ok(top)
     }
 
@@ -176,7 +176,7 @@ impl<'a> Layout<'a> {
         targets: Vec<Expr>,
     ) -> PgResult<usize> {
         let at = self.begin_line(stage.node, LineRole::SubqueryScan(range), row);
-        self.define_source(range, at, ColumnSource::Scan(range));
+        self.record_column_source(range, at, ColumnSource::Scan(range));
         let input = self.add_query_level(stage, targets)?;
         Ok(self.finish_line(at, vec![input]))
     }
@@ -245,7 +245,7 @@ impl<'a> Layout<'a> {
         let row = self.scanned_row(kind, &request).unwrap_or_else(|| request.row.clone());
         let at = self.begin_line(node, LineRole::Node, row);
         self.lines[at].is_pass_through = passes_on;
-        self.define_node_columns(node, at);
+        self.record_node_columns(node, at);
         let requests = self.input_requests(node, request, passes_on);
         let removed = self.pruned_nodes;
         let inputs = children(kind)
@@ -259,31 +259,31 @@ impl<'a> Layout<'a> {
     }
 
     /// Records the columns that a node produces.
-    fn define_node_columns(&mut self, node: NodeId, at: usize) {
+    fn record_node_columns(&mut self, node: NodeId, at: usize) {
         let plan = self.plan;
         let kind = &plan.nodes[node.index()].kind;
         let is_table = |range: &usize| matches!(plan.ranges[*range].kind, RangeKind::Relation { .. });
         match node_range(kind).filter(|range| !is_append(kind) || is_table(range)) {
             Some(range) => {
                 for shown in [range].into_iter().chain(plan.ranges[range].parent) {
-                    self.define_source(shown, at, ColumnSource::Scan(range));
+                    self.record_column_source(shown, at, ColumnSource::Scan(range));
                 }
             }
             None if let NodeKind::ForeignScan(scan) = kind => {
                 scan.source
                     .table_ranges()
                     .into_iter()
-                    .for_each(|range| self.define_source(range, at, ColumnSource::Scan(range)));
+                    .for_each(|range| self.record_column_source(range, at, ColumnSource::Scan(range)));
             }
             None if is_append(kind) => {
                 for item in self.parents_scanned_below(node, false) {
-                    self.define_source(item, at, ColumnSource::Scan(item));
+                    self.record_column_source(item, at, ColumnSource::Scan(item));
                 }
             }
             None => {}
         }
         if let Some((range, values)) = self.computed_values(node) {
-            self.define_source(range, at, ColumnSource::Values(values));
+            self.record_column_source(range, at, ColumnSource::Values(values));
         }
     }
 
@@ -307,7 +307,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn define_source(&mut self, range: usize, at: usize, source: ColumnSource) {
+    fn record_column_source(&mut self, range: usize, at: usize, source: ColumnSource) {
         self.column_sources.entry(range).or_default().entry(at).or_insert(source);
     }
 
@@ -338,9 +338,9 @@ impl<'a> Layout<'a> {
 /// Whether `row` would become too large if its references to a subquery's columns were replaced by `values`. If so,
 /// EXPLAIN shows the subquery as a node of its own.
 fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
-    let mut uses = ColumnUses::new(range);
+    let mut uses = ColumnReferenceCounts::new(range);
     row.iter().for_each(|expr| visit::visit(expr, 0, &mut |node, _| uses.count_reference(node)));
-    uses.exceeds_limit(values, copies::MAX_ADDED_NODES)
+    uses.exceeds_limit(values, copies::MAX_ADDED_EXPR_NODES)
 }
 
 /// Whether an EXPLAIN line's request for an output row is satisfied by any row that contains the ordinary columns of

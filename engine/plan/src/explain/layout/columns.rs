@@ -37,7 +37,7 @@ impl Layout<'_> {
                 return false;
             }
             if let Expr::Var(var) = node
-                && var.kind() != AttributeKind::Presence
+                && var.kind() != AttributeKind::RowPresence
             {
                 columns.push(self.to_parent_var(var));
             }

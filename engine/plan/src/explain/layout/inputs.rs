@@ -3,7 +3,7 @@
 use super::build::{OutputRequest, RowRequirement};
 use super::columns::{all_columns, display_column, is_column, substitute, subtree_nodes};
 use super::{Layout, is_append, referenced_subplan};
-use crate::modify::{MarkedRow, ModifyTable, SourceMark};
+use crate::modify::{FromItemRowMark, MarkedRowIdentity, ModifyTable};
 use crate::node::{GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, children};
 use redoubt_analyze::query::{CommandType, Expr};
 use redoubt_analyze::visit;
@@ -59,7 +59,8 @@ impl Layout<'_> {
                 // The columns that identify a row of an inheritance tree come last, even after the columns of join
                 // conditions.
                 let leading_columns = Some(self.referenced_columns(&row));
-                let identity = [TABLEOID, CTID].map(|attno| display_column(self.plan, modify.range, attno));
+                let identity =
+                    [TABLEOID, CTID].map(|attno| display_column(self.plan, modify.rt_index, attno));
                 row.extend(identity.into_iter().filter(|_| modify.target_tree.is_some()));
                 vec![OutputRequest { row, requirement: RowRequirement::Exact, leading_columns }]
             }
@@ -144,10 +145,10 @@ impl Layout<'_> {
             }
             NodeKind::LockRows(lock) => {
                 let mut marks = Vec::from_iter(&lock.recheck.marks);
-                marks.sort_by_key(|mark| !lock.locks.iter().any(|lock| lock.range == mark.range));
+                marks.sort_by_key(|mark| !lock.locks.iter().any(|lock| lock.rt_index == mark.rt_index));
                 self.columns_supplied_by_node(
                     lock.child,
-                    marks.into_iter().flat_map(|mark| self.mark_columns(mark)).collect(),
+                    marks.into_iter().flat_map(|mark| self.row_mark_columns(mark)).collect(),
                 )
             }
             NodeKind::SetOp(node) if !Behavior::RevisedExplain.is_on() => Vec::from_iter(
@@ -159,13 +160,13 @@ impl Layout<'_> {
         }
     }
 
-    fn mark_columns(&self, mark: &SourceMark) -> Vec<Expr> {
-        let row = if matches!(mark.row, MarkedRow::Ctid(_)) { CTID } else { 0 };
-        let is_tree = self.plan.ranges.iter().any(|range| range.parent == Some(mark.range));
+    fn row_mark_columns(&self, mark: &FromItemRowMark) -> Vec<Expr> {
+        let row = if matches!(mark.row, MarkedRowIdentity::Ctid(_)) { CTID } else { 0 };
+        let is_tree = self.plan.ranges.iter().any(|range| range.parent == Some(mark.rt_index));
         [row]
             .into_iter()
             .chain(is_tree.then_some(TABLEOID))
-            .map(|attno| display_column(self.plan, mark.range, attno))
+            .map(|attno| display_column(self.plan, mark.rt_index, attno))
             .collect()
     }
 
@@ -184,10 +185,10 @@ impl Layout<'_> {
         }
         row.extend(self.assigned_subplans(&row));
         let is_table = modify.target_tree.is_none() && modify.write_info.relation.kind != 'v';
-        let others = modify.recheck.marks.iter().filter(|mark| mark.range != modify.range);
+        let others = modify.recheck.marks.iter().filter(|mark| mark.rt_index != modify.rt_index);
         let mut read = Vec::from_iter(projection.hidden_targets.iter().map(|(_, expr)| expr.clone()));
-        read.extend(others.flat_map(|mark| self.mark_columns(mark)));
-        row.extend(is_table.then(|| display_column(self.plan, modify.range, CTID)));
+        read.extend(others.flat_map(|mark| self.row_mark_columns(mark)));
+        row.extend(is_table.then(|| display_column(self.plan, modify.rt_index, CTID)));
         self.extend_row(
             &mut row,
             self.columns_supplied_by_node(

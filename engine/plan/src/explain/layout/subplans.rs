@@ -4,7 +4,7 @@
 //! query level in the order written. A nested subplan comes before the one that contains it. A value that is passed
 //! between two of them uses up a parameter number, even if EXPLAIN shows the value by name.
 
-use super::{Attachment, Layout, LineRole, SubPlanLabel, referenced_subplan};
+use super::{AttachedPlan, Layout, LineRole, SubPlanLabel, referenced_subplan};
 use crate::node::NodeKind;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::Expr;
@@ -13,7 +13,7 @@ use redoubt_error::PgResult;
 use std::collections::{HashMap, HashSet};
 
 #[derive(Default)]
-struct NumberingState {
+struct SubPlanNumbering {
     /// The subplans shown so far. A subplan that several nodes call is shown only under the first of them.
     shown_subplans: HashSet<SubPlanId>,
     next_param_number: usize,
@@ -22,12 +22,12 @@ struct NumberingState {
 impl Layout<'_> {
     /// Adds all subplans and WITH queries to the EXPLAIN layout, after the lines of the main statement.
     pub(super) fn add_ctes_and_subplans(&mut self) -> PgResult<()> {
-        let (plan, mut progress) = (self.plan, NumberingState::default());
+        let (plan, mut progress) = (self.plan, SubPlanNumbering::default());
         for (at, cte) in plan.ctes.iter().enumerate() {
             let Some(cte) = cte else { continue };
             let kind = &plan.nodes[cte.root.index()].kind;
             let top = self.add_root(cte.root, false)?;
-            self.attach(0, Attachment::Cte(at), top);
+            self.attach(0, AttachedPlan::Cte(at), top);
             // The working table, the row recheck and the stored result each take a parameter number.
             progress.next_param_number += usize::from(matches!(kind, NodeKind::RecursiveUnion(_)));
             self.add_subplans(top, &[], &mut progress)?;
@@ -39,7 +39,12 @@ impl Layout<'_> {
 
     /// Adds the subplans that are called from the EXPLAIN lines under `root`. `passed` lists the outer columns that
     /// those lines receive from their caller.
-    fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut NumberingState) -> PgResult<()> {
+    fn add_subplans(
+        &mut self,
+        root: usize,
+        passed: &[Expr],
+        progress: &mut SubPlanNumbering,
+    ) -> PgResult<()> {
         let (plan, mut calls) = (self.plan, self.subplan_calls(root));
         let mut levels: HashMap<SubPlanId, usize> = HashMap::new();
         for &(id, at) in &calls {
@@ -47,15 +52,15 @@ impl Layout<'_> {
             *level = self.common_level_top_line(*level, at);
         }
         calls.retain(|(id, _)| progress.shown_subplans.insert(*id));
-        calls.sort_by_key(|(id, _)| (levels[id], plan.subplans[id.index()].identity));
+        calls.sort_by_key(|(id, _)| (levels[id], plan.subplans[id.index()].evaluation_id));
         for (id, at) in calls {
             let subplan = &plan.subplans[id.index()];
             let from_caller = subplan.outer_columns.iter().filter(|column| !passed.contains(column)).count();
             let is_init_plan = subplan.is_init_plan || subplan.caches_result && from_caller == 0;
             let top = self.add_root(subplan.root, subplan.assigned_column_count > 0)?;
             match is_init_plan {
-                true => self.attach(levels[&id], Attachment::InitPlan(id), top),
-                false => self.attach(at, Attachment::SubPlan(id), top),
+                true => self.attach(levels[&id], AttachedPlan::InitPlan(id), top),
+                false => self.attach(at, AttachedPlan::SubPlan(id), top),
             }
             progress.next_param_number += from_caller;
             self.add_subplans(top, &subplan.outer_columns, progress)?;
@@ -63,7 +68,7 @@ impl Layout<'_> {
             let first = progress.next_param_number;
             progress.next_param_number +=
                 (subplan.assigned_column_count + subplan.tests.len()).max(usize::from(is_init_plan));
-            self.labels[id.index()] = SubPlanLabel {
+            self.subplan_labels[id.index()] = SubPlanLabel {
                 number: self.subplan_roots.len(),
                 is_init_plan,
                 params: first..progress.next_param_number,
@@ -91,7 +96,7 @@ impl Layout<'_> {
         calls
     }
 
-    fn attach(&mut self, line: usize, attached: Attachment, root: usize) {
+    fn attach(&mut self, line: usize, attached: AttachedPlan, root: usize) {
         self.lines[root].parent = Some(line);
         self.lines[line].attachments.push((attached, root));
     }

@@ -26,13 +26,13 @@ impl Explainer<'_> {
         let mut list = Properties::new();
         match &node.kind {
             NodeKind::IndexScan(scan) => {
-                let prefix = self.scan_prefix(scan.scan.range);
-                self.add_index_condition(&mut list, "Index Cond", &scan.recheck.exprs, scan.scan.range)?;
-                self.add_index_condition(&mut list, "Order By", &scan.order_by, scan.scan.range)?;
+                let prefix = self.scan_prefix(scan.scan.rt_index);
+                self.add_index_condition(&mut list, "Index Cond", &scan.recheck.exprs, scan.scan.rt_index)?;
+                self.add_index_condition(&mut list, "Order By", &scan.order_by, scan.scan.rt_index)?;
                 self.add_filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapHeapScan(scan) => {
-                let prefix = self.scan_prefix(scan.scan.range);
+                let prefix = self.scan_prefix(scan.scan.rt_index);
                 self.add_condition(&mut list, "Recheck Cond", &scan.recheck.exprs, prefix)?;
                 add_rows_removed(&mut list, "Rows Removed by Index Recheck", stats, |stats| {
                     stats.removed_by_recheck
@@ -40,10 +40,10 @@ impl Explainer<'_> {
                 self.add_filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapIndexScan(scan) => {
-                self.add_index_condition(&mut list, "Index Cond", &scan.exprs, scan.range)?;
+                self.add_index_condition(&mut list, "Index Cond", &scan.exprs, scan.rt_index)?;
             }
             NodeKind::TidScan(scan) => {
-                let prefix = self.scan_prefix(scan.scan.range);
+                let prefix = self.scan_prefix(scan.scan.rt_index);
                 self.add_condition(&mut list, "TID Cond", &scan.exprs, prefix)?;
                 self.add_filter(&mut list, node, prefix, stats)?;
             }
@@ -59,25 +59,25 @@ impl Explainer<'_> {
                     }
                     list.push(("Sampling", Property::Text(text)));
                 }
-                self.add_filter(&mut list, node, self.scan_prefix(scan.scan.range), stats)?;
+                self.add_filter(&mut list, node, self.scan_prefix(scan.scan.rt_index), stats)?;
             }
             NodeKind::ForeignScan(scan) => {
                 let prefix = scan
                     .table_columns
                     .as_ref()
-                    .map_or(ColumnPrefix::IfMultipleRelations, |table| self.scan_prefix(table.range));
+                    .map_or(ColumnPrefix::IfMultipleRelations, |table| self.scan_prefix(table.rt_index));
                 self.add_filter(&mut list, node, prefix, stats)?;
                 list.extend(self.foreign_details(scan)?);
             }
             NodeKind::FunctionScan(scan) => {
                 list.extend(self.function_call_property(scan)?);
-                self.add_filter(&mut list, node, self.scan_prefix(scan.range), stats)?
+                self.add_filter(&mut list, node, self.scan_prefix(scan.rt_index), stats)?
             }
-            NodeKind::ValuesScan(ValuesScan { range, .. })
-            | NodeKind::TuplestoreScan(TuplestoreScan { range, .. })
-            | NodeKind::CteScan(CteScan { range, .. })
-            | NodeKind::WorkTableScan(CteScan { range, .. }) => {
-                self.add_filter(&mut list, node, self.scan_prefix(*range), stats)?
+            NodeKind::ValuesScan(ValuesScan { rt_index, .. })
+            | NodeKind::TuplestoreScan(TuplestoreScan { rt_index, .. })
+            | NodeKind::CteScan(CteScan { range: rt_index, .. })
+            | NodeKind::WorkTableScan(CteScan { range: rt_index, .. }) => {
+                self.add_filter(&mut list, node, self.scan_prefix(*rt_index), stats)?
             }
             // PostgreSQL names the subquery here.
             NodeKind::SubqueryScan { .. } => self.add_filter(&mut list, node, ColumnPrefix::Always, stats)?,
@@ -362,18 +362,18 @@ fn add_node_detail(list: &mut Properties, detail: NodeDetail) {
         }
         NodeDetail::ParallelReaders(count) => list.push(("Readers", Property::Count(count))),
         NodeDetail::HeapFetches(count) => list.push(("Heap Fetches", Property::Count(count))),
-        NodeDetail::HeapBlocks { exact, lossy } => {
+        NodeDetail::HeapBlocks { exact_pages, lossy_pages } => {
             let mut line = "Heap Blocks:".to_owned();
-            for (name, blocks) in [("exact", exact), ("lossy", lossy)] {
+            for (name, blocks) in [("exact", exact_pages), ("lossy", lossy_pages)] {
                 if blocks > 0 {
                     line.push_str(&format!(" {name}={blocks}"));
                 }
             }
-            if exact + lossy > 0 {
+            if exact_pages + lossy_pages > 0 {
                 list.push(("", Property::Line(line)));
             }
-            list.push(("Exact Heap Blocks", Property::StructuredCount(exact)));
-            list.push(("Lossy Heap Blocks", Property::StructuredCount(lossy)));
+            list.push(("Exact Heap Blocks", Property::StructuredCount(exact_pages)));
+            list.push(("Lossy Heap Blocks", Property::StructuredCount(lossy_pages)));
         }
         NodeDetail::MergeCounts(counts) => add_merge_counts(list, counts),
         NodeDetail::Conflicts { inserted_rows, conflicting_rows } => {

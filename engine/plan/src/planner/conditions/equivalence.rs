@@ -169,7 +169,10 @@ impl LevelPlanner<'_, '_> {
         let families = equality.families.clone();
         let left_member = self.make_member(left, equality.left_type);
         let right_member = self.make_member(right, equality.right_type);
-        if below_outer && (self.may_stay_non_null(&left_member) || self.may_stay_non_null(&right_member)) {
+        if below_outer
+            && (self.may_survive_null_extension(&left_member)
+                || self.may_survive_null_extension(&right_member))
+        {
             return Ok(false);
         }
         // A shared constant does not make columns equal across an outer join.
@@ -207,9 +210,9 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a member can be non-NULL after an outer join has set its columns to NULL, as `coalesce(x, 0)` can. Rows
     /// sorted by such a member are not necessarily sorted by the other members of its class.
-    fn may_stay_non_null(&self, member: &EquivalenceMember) -> bool {
+    fn may_survive_null_extension(&self, member: &EquivalenceMember) -> bool {
         let is_local = |leaf: &Expr| matches!(leaf, Expr::Var(var) if self.local_ranges.contains(var.rt));
-        !member.is_constant && !crate::planner::inspect::yields_null(&member.expr, &is_local)
+        !member.is_constant && !crate::planner::inspect::is_null_on_null_input(&member.expr, &is_local)
     }
 
     fn make_member(&self, expr: &Expr, type_oid: Oid) -> EquivalenceMember {
@@ -240,15 +243,15 @@ impl LevelPlanner<'_, '_> {
                 continue;
             }
             if self.equivalence_classes[class].has_constant {
-                self.constant_restrictions(class, &mut implied)?;
+                self.add_constant_restrictions(class, &mut implied)?;
             } else {
-                self.same_relation_restrictions(class, &mut implied)?;
+                self.add_same_relation_restrictions(class, &mut implied)?;
             }
         }
         Ok(implied)
     }
 
-    fn constant_restrictions(&mut self, class: usize, implied: &mut Vec<Rc<Clause>>) -> PgResult<()> {
+    fn add_constant_restrictions(&mut self, class: usize, implied: &mut Vec<Rc<Clause>>) -> PgResult<()> {
         // If the class came from a single equality with a constant, reuse that clause.
         if self.equivalence_classes[class].members.len() == 2
             && self.equivalence_classes[class].source_clauses.len() == 1
@@ -288,7 +291,11 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    fn same_relation_restrictions(&mut self, class: usize, implied: &mut Vec<Rc<Clause>>) -> PgResult<()> {
+    fn add_same_relation_restrictions(
+        &mut self,
+        class: usize,
+        implied: &mut Vec<Rc<Clause>>,
+    ) -> PgResult<()> {
         let mut previous: Vec<(usize, usize)> = Vec::new();
         for index in 0..self.equivalence_classes[class].members.len() {
             let Some(rel) = self.equivalence_classes[class].members[index].relids.singleton() else {
@@ -383,16 +390,16 @@ impl LevelPlanner<'_, '_> {
         outers: &[usize],
         inners: &[usize],
     ) -> PgResult<Option<(usize, usize)>> {
-        const BEST_SCORE: usize = 3;
+        const BEST_PAIR_SCORE: usize = 3;
         let members = &self.equivalence_classes[class].members;
         let mut best: Option<(usize, (usize, usize))> = None;
         for &left in outers {
             for &right in inners {
-                let Some(operator) = self.class_operator(class, left, right)? else { continue };
+                let Some(operator) = self.member_equality_operator(class, left, right)? else { continue };
                 let plain = |at: usize| usize::from(matches!(strip_relabel(&members[at].expr), Expr::Var(_)));
                 let hashable = self.builder.ctx.catalog.operator(operator)?.is_some_and(|op| op.can_hash);
                 let score = plain(left) + plain(right) + usize::from(hashable);
-                if score == BEST_SCORE {
+                if score == BEST_PAIR_SCORE {
                     return Ok(Some((left, right)));
                 }
                 if best.is_none_or(|(other, _)| score > other) {
@@ -405,7 +412,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the equality operator between two members of an equivalence class, if there is one.
-    fn class_operator(&self, class: usize, left: usize, right: usize) -> PgResult<Option<Oid>> {
+    fn member_equality_operator(&self, class: usize, left: usize, right: usize) -> PgResult<Option<Oid>> {
         let info = &self.equivalence_classes[class];
         let (left, right) = (info.members[left].type_oid, info.members[right].type_oid);
         for &family in &info.families {
@@ -442,7 +449,9 @@ impl LevelPlanner<'_, '_> {
         let clause = match source {
             Some(clause) => clause.clone(),
             None => {
-                let Some(operator) = self.class_operator(class, left, right)? else { return Ok(None) };
+                let Some(operator) = self.member_equality_operator(class, left, right)? else {
+                    return Ok(None);
+                };
                 let collation = info.collation;
                 let (a, b) = (
                     self.builder.cast_key_operand(a.expr, a.type_oid)?,

@@ -11,7 +11,7 @@ use crate::metadata::{ConstraintExclusion, Rewrite};
 use crate::partition::SATISFIES_HASH_PARTITION_OID;
 use crate::planner::inspect;
 use crate::planner::level::{BaseKind, LevelPlanner};
-use crate::planner::path::index_paths::map_to_range;
+use crate::planner::path::index_paths::rebind_index_expr;
 use crate::range::RangeKind;
 use redoubt_analyze::TruthTable;
 use redoubt_analyze::properties;
@@ -97,7 +97,7 @@ impl LevelPlanner<'_, '_> {
         let mut known = Vec::new();
         for constraint in constraints {
             let mut parts = Vec::new();
-            split_conjuncts(map_to_range(&constraint.expr, range), &mut parts);
+            split_conjuncts(rebind_index_expr(&constraint.expr, range), &mut parts);
             parts.retain(|part| holds_for_stored_rows(self.builder, part));
             for part in parts {
                 let expr = expand_array_ops(self.builder, &part)?;

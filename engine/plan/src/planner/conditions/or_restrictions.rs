@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 /// The highest selectivity at which a restriction extracted from an OR is used. Above it, the restriction removes too
 /// few rows to be worth testing twice.
-const MAX_SELECTIVITY: f64 = 0.9;
+const MAX_USEFUL_SELECTIVITY: f64 = 0.9;
 
 impl LevelPlanner<'_, '_> {
     /// Returns the ORs among a relation's join conditions, each with the restriction that it implies for the relation.
@@ -25,7 +25,7 @@ impl LevelPlanner<'_, '_> {
         let ors = movable.filter(|clause| {
             matches!(clause.expr, Expr::Or(_)) && self.builder.is_enabled(Rewrite::OrRestrictions)
         });
-        ors.filter_map(|or| Some((or.clone(), self.extract_restriction(base.range, &or.expr)?))).collect()
+        ors.filter_map(|or| Some((or.clone(), self.extract_restriction(base.rt_index, &or.expr)?))).collect()
     }
 
     /// Pushes the restrictions that are implied by OR join conditions into the branches of a UNION ALL, before the
@@ -33,7 +33,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn push_down_or_restrictions(&self, base: &mut BaseRel, query: &mut Query) -> PgResult<()> {
         for (or, implied) in self.restrictions_implied_by_ors(base) {
             if is_plain_union_all(query)
-                && push_down(self.builder, query, base.range, &implied, ConditionSource::Join)?
+                && push_down(self.builder, query, base.rt_index, &implied, ConditionSource::Join)?
                     != PushdownResult::NotPushed
             {
                 base.pushed_or_clauses.push(or.serial_number);
@@ -52,7 +52,7 @@ impl LevelPlanner<'_, '_> {
             }
             let clause = self.make_clause(implied, true, false, None, RelSet::new())?;
             let selectivity = self.clause_selectivity(&clause)?;
-            if selectivity > 0.0 && selectivity <= MAX_SELECTIVITY {
+            if selectivity > 0.0 && selectivity <= MAX_USEFUL_SELECTIVITY {
                 // Adjust the OR's selectivity, so that the join's row estimate does not change.
                 or.selectivity.set((self.clause_selectivity(&or)? / selectivity).min(1.0));
                 if is_table {

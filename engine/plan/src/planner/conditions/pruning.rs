@@ -12,7 +12,7 @@ use crate::partition::PartitionStrategy;
 use crate::planner::inspect;
 use crate::planner::level::Level;
 use crate::planner::path::Path;
-use crate::planner::path::index_paths::map_to_range;
+use crate::planner::path::index_paths::rebind_index_expr;
 use crate::planner::plan::sublink::outer_columns;
 use crate::prune::{BoundSearch, Comparison, EQUAL_STRATEGY, KeyTest, PruneNode, Pruning};
 use crate::range::RangeKind;
@@ -136,19 +136,20 @@ impl Builder<'_> {
         let mut finder = KeyTestFinder::new(self, item, &clauses, &is_known);
         let root = finder.pruning_tree(relid, &children)?;
         let KeyTestFinder { operands, has_runtime_test: true, .. } = finder else { return Ok(None) };
-        let needs_outer_row = operands.iter().map(|operand| has_column_or_subquery(operand)).collect();
-        let may_ignore_error = operands.iter().map(|operand| is_safe_to_speculate(operand)).collect();
+        let operand_needs_outer_row =
+            operands.iter().map(|operand| has_column_or_subquery(operand)).collect();
+        let may_ignore_error = operands.iter().map(|operand| can_evaluate_early(operand)).collect();
         let mark = self.compiled_subplan_count();
         let operands = operands.into_iter().map(|operand| self.compile(operand)).collect::<PgResult<_>>()?;
         self.replace_sublinks_with_subplans(&mut [], mark);
-        Ok(Some(Box::new(Pruning { operands, needs_outer_row, may_ignore_error, root })))
+        Ok(Some(Box::new(Pruning { operands, operand_needs_outer_row, may_ignore_error, root })))
     }
 }
 
 /// Finds the partition key tests among the conditions on one FROM item.
 struct KeyTestFinder<'f, 'c> {
     builder: &'f Builder<'f>,
-    range: usize,
+    rt_index: usize,
     clauses: &'c [Rc<Clause>],
     /// Decides whether an operator call with this operand can be used for pruning.
     is_usable: &'f dyn Fn(&Call, &Expr) -> bool,
@@ -160,11 +161,11 @@ struct KeyTestFinder<'f, 'c> {
 impl<'f, 'c> KeyTestFinder<'f, 'c> {
     fn new(
         builder: &'f Builder<'f>,
-        range: usize,
+        rt_index: usize,
         clauses: &'c [Rc<Clause>],
         is_usable: &'f dyn Fn(&Call, &Expr) -> bool,
     ) -> Self {
-        KeyTestFinder { builder, range, clauses, is_usable, operands: Vec::new(), has_runtime_test: false }
+        KeyTestFinder { builder, rt_index, clauses, is_usable, operands: Vec::new(), has_runtime_test: false }
     }
 
     /// Builds the pruning tree of a partitioned table. `children` maps each leaf partition to the index of its scan.
@@ -182,7 +183,9 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
 
     /// Returns one key column as an expression over the FROM item, or `None` if pruning is disabled.
     fn key_column_expr(&self, facts: &PartitionInfo, column: usize) -> PgResult<Option<Expr>> {
-        let RangeKind::Relation { desc, .. } = &self.builder.ranges[self.range].kind else { return Ok(None) };
+        let RangeKind::Relation { desc, .. } = &self.builder.ranges[self.rt_index].kind else {
+            return Ok(None);
+        };
         let mut key = facts.key.columns[column].expr.clone();
         crate::planner::map_columns_by_name(&mut key, &facts.desc, desc);
         self.builder.fold_key_expr(&mut key)?;
@@ -191,13 +194,13 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
             .ctx
             .settings
             .enable_partition_pruning
-            .then(|| strip_relabel(&map_to_range(&key, self.range)).clone()))
+            .then(|| strip_relabel(&rebind_index_expr(&key, self.rt_index)).clone()))
     }
 
     fn find_key_tests(&mut self, facts: &PartitionInfo) -> PgResult<Vec<KeyTest>> {
         let (mut keys, mut tests) = (Vec::new(), Vec::new());
         for (at, column) in facts.key.columns.iter().enumerate() {
-            if column.determines_partition(self.builder.ctx.env)? {
+            if column.can_infer_partition(self.builder.ctx.env)? {
                 keys.extend(self.key_column_expr(facts, at)?.map(|key| (at, key)));
             }
         }
@@ -262,7 +265,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
                 vec![KeyTest::IsNullOrBoolean { column, value: value.map_or(Datum::Null, Datum::Bool) }]
             };
             let arms =
-                Vec::from_iter(all.into_iter().filter(|value| table.can_be_true_for(key, *value)).map(is));
+                Vec::from_iter(all.into_iter().filter(|value| table.can_be_true_when(key, *value)).map(is));
             if arms.len() < all.len() {
                 return Ok(Some(KeyTest::Or(arms)));
             }
@@ -300,7 +303,7 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
         // The condition on another column may prevent all rows from reaching an operand that fails.
         let is_hashed_with_others =
             facts.key.strategy == PartitionStrategy::Hash && facts.key.columns.len() > 1;
-        if (at > 0 || is_hashed_with_others) && !is_safe_to_speculate(&call.args[1 - side]) {
+        if (at > 0 || is_hashed_with_others) && !can_evaluate_early(&call.args[1 - side]) {
             return Ok(None);
         }
         let members = ctx.catalog.btree_members(oid)?;
@@ -367,7 +370,7 @@ fn has_column_or_subquery(operand: &Expr) -> bool {
 
 /// Whether a pruning operand can be evaluated before it is known to be needed. That is safe if any error can only come
 /// from built-in code that leaves nothing to roll back.
-fn is_safe_to_speculate(operand: &Expr) -> bool {
+fn can_evaluate_early(operand: &Expr) -> bool {
     let is_harmless = |call: &Call| {
         let is_pure = call.properties.is_immutable() && call.function.is_some();
         call.is_safe_to_evaluate_early() || is_pure && call.arg_types.iter().copied().all(is_built_in)

@@ -50,7 +50,7 @@ impl LevelPlanner<'_, '_> {
 
 impl Builder<'_> {
     /// Returns a clause's rank in a filter that has security conditions. Clauses of equal rank are ordered by cost.
-    pub(crate) fn security_rank(&self, clause: &Clause, cost: f64) -> usize {
+    pub(crate) fn security_filter_rank(&self, clause: &Clause, cost: f64) -> usize {
         let is_cheap = cost < CHEAP_COST_IN_OPERATORS * self.ctx.settings.cpu_operator_cost;
         if is_cheap && self.is_leakproof(&clause.expr) {
             0
@@ -126,7 +126,7 @@ impl Builder<'_> {
         target: &ModifyTarget,
         first: RowSlots,
     ) -> PgResult<()> {
-        let range = self.add_row_range(target.range, target.new_row, target.desc.len());
+        let range = self.add_range_over_slots(target.range, target.new_row, target.desc.len());
         for (attno, column) in (1..).zip(target.desc.attrs.iter()).filter(|(_, column)| !column.dropped) {
             let at = node
                 .write_info

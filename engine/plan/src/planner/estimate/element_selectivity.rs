@@ -13,7 +13,7 @@ impl LevelPlanner<'_, '_> {
     /// Estimates an operator's selectivity from the most common elements. Returns `None` unless it compares a constant
     /// with a column that has such statistics.
     pub(crate) fn element_selectivity(&self, call: &Call) -> PgResult<Option<f64>> {
-        let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
+        let (side, Some(ref value)) = self.column_side_and_value(call)? else { return Ok(None) };
         let (column, contains) = (strip_relabel(&call.args[side]), ["arraycontains", "arraycontained"][side]);
         let facts = self.column_stat_data(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
         let Some(stats) =
@@ -48,7 +48,7 @@ impl LevelPlanner<'_, '_> {
         if self.local_relids(column).is_empty() {
             return Ok(None);
         }
-        let (1, Some(ref value)) = self.compared_value(call)? else { return Ok(None) };
+        let (1, Some(ref value)) = self.column_side_and_value(call)? else { return Ok(None) };
         let Some(facts) = self.column_stat_data(column)? else { return Ok(None) };
         let Some(stats) = facts.stats.filter(|stats| !stats.most_common_elements.is_empty()) else {
             return Ok(None);

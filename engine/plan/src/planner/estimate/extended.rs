@@ -18,7 +18,7 @@ use std::cmp::Reverse;
 use std::rc::Rc;
 
 /// A set of the keys of a statistics object, with one bit per key.
-type KeyMask = u8;
+type StatsKeyMask = u8;
 
 impl LevelPlanner<'_, '_> {
     /// Returns the selectivity of conjuncts, if they all refer to one table that has extended statistics.
@@ -47,13 +47,15 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         };
         let mut stats = self
-            .extended_stats(base.range)?
+            .extended_stats(base.rt_index)?
             .iter()
             .find_map(|object| object.expression_stats[key_index(object, expr)?].clone());
         for index in base.indexes.iter().filter(|index| index.predicate.is_none()) {
             for (attno, column) in (1..).zip(&index.columns) {
                 let Some(mut key) = column.expr.clone().filter(|_| stats.is_none()) else { continue };
-                inspect::replace_vars(&mut key, &mut |var| Some(Expr::Var(Var { rt: base.range, ..*var })));
+                inspect::replace_vars(&mut key, &mut |var| {
+                    Some(Expr::Var(Var { rt: base.rt_index, ..*var }))
+                });
                 if exprs_equal(strip_relabel(&key), strip_relabel(expr)) {
                     stats = self.builder.ctx.catalog.column_stats(index.oid, attno)?;
                 }
@@ -161,7 +163,7 @@ impl LevelPlanner<'_, '_> {
             let (alone, matches) =
                 (self.selectivity(condition)?, mcv_matches(self.builder, object, &[condition])?);
             // An estimate for a single key does not assume independence, so it needs no correction.
-            let is_of_one_key = tested_keys(object, condition).is_some_and(KeyMask::is_power_of_two);
+            let is_of_one_key = tested_keys(object, condition).is_some_and(StatsKeyMask::is_power_of_two);
             let own = if is_of_one_key { alone } else { adjust_with_mcv(object, alone, &matches) };
             let twice = Vec::from_iter(matches.iter().zip(&counted).map(|(now, before)| *now && *before));
             share = (share + own - adjust_with_mcv(object, independent * alone, &twice)).clamp(0.0, 1.0);
@@ -294,7 +296,7 @@ fn best_mcv_object<'o>(objects: &'o [ExtendedStats], conditions: &[&Expr]) -> Op
         conditions
             .iter()
             .filter_map(|expr| tested_keys(object, expr))
-            .fold(0, |all: KeyMask, keys| all | keys)
+            .fold(0, |all: StatsKeyMask, keys| all | keys)
             .count_ones()
     };
     objects
@@ -305,7 +307,7 @@ fn best_mcv_object<'o>(objects: &'o [ExtendedStats], conditions: &[&Expr]) -> Op
 
 /// Returns the keys of a statistics object that a condition tests. Returns `None` if the condition contains anything
 /// but those keys, constants and built-in comparisons.
-fn tested_keys(object: &ExtendedStats, expr: &Expr) -> Option<KeyMask> {
+fn tested_keys(object: &ExtendedStats, expr: &Expr) -> Option<StatsKeyMask> {
     if let Some(at) = key_index(object, expr) {
         return Some(1 << at);
     }

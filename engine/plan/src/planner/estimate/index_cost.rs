@@ -64,21 +64,21 @@ impl LevelPlanner<'_, '_> {
         if index.predicate.is_some() {
             let share = self.selectivity(&Expr::And(unimplied_predicate_parts(
                 self.builder,
-                base.range,
+                base.rt_index,
                 index,
                 &[],
             )?))?;
             index_tuples = index_tuples.min(clamp_rows(share * base.tuples));
         }
         let (bounds, scans) = if index.is_ordered() {
-            self.boundary_conditions(base.range, index, conditions)?
+            self.boundary_conditions(base.rt_index, index, conditions)?
         } else {
-            all_search_conditions(conditions)
+            conditions_and_search_count(conditions)
         };
         let all: Vec<Rc<Clause>> = conditions.iter().map(|condition| condition.clause.clone()).collect();
         let indexed = self.selectivity(&Expr::And(unimplied_predicate_parts(
             self.builder,
-            base.range,
+            base.rt_index,
             index,
             conditions,
         )?))?;
@@ -223,7 +223,8 @@ fn brin_cost(
     for attno in
         conditions.iter().map(|condition| index.columns[condition.column].attno).filter(|attno| *attno > 0)
     {
-        let known = column_statistics(builder, base.range, attno, false)?.and_then(|stats| stats.correlation);
+        let known =
+            column_statistics(builder, base.rt_index, attno, false)?.and_then(|stats| stats.correlation);
         correlation = correlation.max(known.unwrap_or(0.0).abs());
     }
     let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
@@ -258,7 +259,7 @@ fn gin_lookup_count(
 /// The correlation between the index's order and the table's, from the first column's statistics.
 fn index_correlation(builder: &Builder<'_>, base: &BaseRel, index: &IndexInfo) -> PgResult<f64> {
     let Some(first) = index.columns.first().filter(|column| column.attno > 0) else { return Ok(0.0) };
-    let stats = column_statistics(builder, base.range, first.attno, false)?;
+    let stats = column_statistics(builder, base.rt_index, first.attno, false)?;
     let Some(mut correlation) = stats.and_then(|stats| stats.correlation) else { return Ok(0.0) };
     if first.descending {
         correlation = -correlation;
@@ -268,7 +269,7 @@ fn index_correlation(builder: &Builder<'_>, base: &BaseRel, index: &IndexInfo) -
 
 /// Returns the search conditions and the number of searches, for an index that uses all its conditions together in each
 /// search. [`LevelPlanner::boundary_conditions`] does the same for a B-tree.
-fn all_search_conditions(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
+fn conditions_and_search_count(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
     let lists = conditions.iter().filter_map(|condition| match &condition.test {
         IndexClauseTest::AnyOf { array, .. } => Some(element_count(array).max(1.0)),
         _ => None,

@@ -80,7 +80,7 @@ impl LevelPlanner<'_, '_> {
                 let joins_to = |partner: usize| {
                     let clause_of = |attno: i16| {
                         clauses.iter().position(|clause| {
-                            self.equates_column(clause, |var| var.rt == base.range && var.attno == attno)
+                            self.equates_column(clause, |var| var.rt == base.rt_index && var.attno == attno)
                                 && self.equates_column(clause, |var| var.rt == partner)
                         })
                     };

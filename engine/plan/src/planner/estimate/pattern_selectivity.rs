@@ -17,7 +17,7 @@ impl LevelPlanner<'_, '_> {
     /// Estimates the selectivity of a pattern operator. `default` is the selectivity to assume where statistics are
     /// missing.
     pub(crate) fn pattern_selectivity(&self, call: &Call, negated: bool, default: f64) -> PgResult<f64> {
-        let (side, pattern) = self.compared_value(call)?;
+        let (side, pattern) = self.column_side_and_value(call)?;
         let column = strip_relabel(&call.args[side]);
         let facts = self.column_stat_data(column)?.filter(|facts| facts.type_oid == column.ty().type_oid);
         let (Some(stats), Some(function), Some(pattern)) = (

@@ -137,7 +137,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(known);
         }
         let selectivity = if clause.is_pseudoconstant {
-            constant_selectivity(&clause.expr)
+            pseudoconstant_selectivity(&clause.expr)
         } else {
             self.selectivity(&clause.expr)?
         };
@@ -224,7 +224,7 @@ impl LevelPlanner<'_, '_> {
         let (left, right) = (&call.args[0], &call.args[1]);
         Ok(match estimator {
             "eqsel" => self.equality_selectivity(call)?,
-            "neqsel" => 1.0 - self.equality_selectivity(call)? - self.null_fraction(left, right)?,
+            "neqsel" => 1.0 - self.equality_selectivity(call)? - self.column_null_fraction(left, right)?,
             "eqjoinsel" => self.join_equality_selectivity(left, right)?,
             "neqjoinsel" => 1.0 - self.join_equality_selectivity(left, right)?,
             "scalarltsel" => self.inequality_selectivity(call, false, false)?,
@@ -256,7 +256,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    fn null_fraction(&self, left: &Expr, right: &Expr) -> PgResult<f64> {
+    fn column_null_fraction(&self, left: &Expr, right: &Expr) -> PgResult<f64> {
         let column = if self.local_relids(left).is_empty() { right } else { left };
         Ok(self
             .column_stat_data(column)?
@@ -265,13 +265,13 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn equality_selectivity(&self, call: &Call) -> PgResult<f64> {
-        let (side, value) = self.compared_value(call)?;
+        let (side, value) = self.column_side_and_value(call)?;
         let facts = self.column_stat_data(&call.args[side])?;
         Ok(facts.map_or(DEFAULT_EQ_SEL, |facts| equal_selectivity(&facts, value.as_ref())))
     }
 
     fn inequality_selectivity(&self, call: &Call, greater: bool, or_equal: bool) -> PgResult<f64> {
-        let (side, Some(ref value)) = self.compared_value(call)? else { return Ok(DEFAULT_INEQ_SEL) };
+        let (side, Some(ref value)) = self.column_side_and_value(call)? else { return Ok(DEFAULT_INEQ_SEL) };
         let (column, greater) = (&call.args[side], greater == (side == 0));
         let Some(facts) = self.column_stat_data(column)? else { return Ok(DEFAULT_INEQ_SEL) };
         if let (Expr::Var(var @ Var { attno: -1, .. }), Datum::Tid(place)) = (column, value) {
@@ -404,19 +404,19 @@ pub(crate) fn column_statistics(
 fn union_statistics(builder: &Builder<'_>, union: &Path, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
     let PathKind::Append { children, .. } = &union.kind else { return Ok(None) };
     let largest = children.iter().max_by(|a, b| a.rows.total_cmp(&b.rows));
-    let Some(PathKind::SetOpLeaf { level, sub, .. }) = largest.map(|branch| &branch.kind) else {
+    let Some(PathKind::SetOpLeaf { level, input, .. }) = largest.map(|branch| &branch.kind) else {
         return Ok(None);
     };
     let target = usize::try_from(attno - 1).ok().and_then(|at| level.targets.get(at));
     let Some(Expr::Var(column)) = target.map(|target| strip_casts(&target.expr)) else { return Ok(None) };
-    let stats = match (&builder.ranges[column.rt].kind, &sub.kind) {
+    let stats = match (&builder.ranges[column.rt].kind, &input.kind) {
         (RangeKind::Relation { relid, relkind: 'p', .. }, _) => {
             builder.ctx.catalog.inherited_stats(*relid, column.attno)?
         }
         (RangeKind::Relation { .. }, _) if column.attno > 0 => {
             column_statistics(builder, column.rt, column.attno, false)?
         }
-        (_, PathKind::Subquery { range, sub, .. }) if *range == column.rt => {
+        (_, PathKind::Subquery { rt_index, input: sub, .. }) if *rt_index == column.rt => {
             union_statistics(builder, sub, column.attno)?
         }
         _ => None,
@@ -430,7 +430,7 @@ fn union_statistics(builder: &Builder<'_>, union: &Path, attno: i16) -> PgResult
     }))
 }
 
-fn constant_selectivity(expr: &Expr) -> f64 {
+fn pseudoconstant_selectivity(expr: &Expr) -> f64 {
     match crate::planner::inspect::constant_bool(expr) {
         Some(Some(true)) => 1.0,
         Some(_) => 0.0,
@@ -537,13 +537,13 @@ fn histogram_selectivity(
 
 /// Returns the relative position of a value between two bounds, from 0 to 1.
 fn interpolate(low: &Datum, value: &Datum, high: &Datum) -> f64 {
-    match (to_scalar(low), to_scalar(value), to_scalar(high)) {
+    match (datum_as_f64(low), datum_as_f64(value), datum_as_f64(high)) {
         (Some(low), Some(value), Some(high)) if high > low => ((value - low) / (high - low)).clamp(0.0, 1.0),
         _ => 0.5,
     }
 }
 
-fn to_scalar(value: &Datum) -> Option<f64> {
+fn datum_as_f64(value: &Datum) -> Option<f64> {
     const MICROSECONDS_PER_DAY: f64 = 86_400e6;
     Some(match value {
         Datum::Int2(v) => f64::from(*v),
@@ -567,7 +567,7 @@ fn compare_with_constant(facts: &ColumnStatData, known: &Datum, value: &Datum) -
         _ if std::mem::discriminant(known) == std::mem::discriminant(value) => {
             Some(compare::cmp(facts.type_oid, known, value))
         }
-        _ => to_scalar(known)?.partial_cmp(&to_scalar(value)?),
+        _ => datum_as_f64(known)?.partial_cmp(&datum_as_f64(value)?),
     }
 }
 

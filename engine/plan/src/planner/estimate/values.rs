@@ -62,7 +62,7 @@ impl LevelPlanner<'_, '_> {
     /// Returns the index of an operator's column operand, and the value of the other operand if it is known. If a row
     /// security policy hides rows, the value is returned only for a leakproof operator. Otherwise the estimate could
     /// reveal the hidden rows.
-    pub(crate) fn compared_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
+    pub(crate) fn column_side_and_value(&self, call: &Call) -> PgResult<(usize, Option<Datum>)> {
         let side = usize::from(self.local_relids(&call.args[0]).is_empty());
         let is_hidden = visit::any_node(
             &call.args[side],

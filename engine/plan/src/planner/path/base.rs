@@ -47,7 +47,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn determine_base_kind(&mut self, base: &mut BaseRel, local: usize) -> PgResult<BaseKind> {
-        let range = base.range;
+        let range = base.rt_index;
         let entry = &mut self.query.rtable[local];
         Ok(match &mut entry.kind {
             RteKind::Relation { relkind, .. } => {
@@ -68,14 +68,14 @@ impl LevelPlanner<'_, '_> {
                 BaseKind::Subquery(Rc::new(self.push_down_and_plan_subquery(base, query, is_barrier)?))
             }
             RteKind::Function { .. } => BaseKind::Function,
-            RteKind::Values(rows) => BaseKind::Values { rows: rows.len() },
+            RteKind::Values(rows) => BaseKind::Values { row_count: rows.len() },
             RteKind::Cte { index, self_reference, outer, .. } => {
-                let (mut number, is_work_table) = (*index, *self_reference);
+                let (mut cte_index, is_work_table) = (*index, *self_reference);
                 if !is_work_table {
-                    number = self.builder.cte_plan_for_inputs(number, outer.clone())?;
-                    self.builder.ranges[range].kind = crate::range::RangeKind::Cte(number);
+                    cte_index = self.builder.cte_plan_for_inputs(cte_index, outer.clone())?;
+                    self.builder.ranges[range].kind = crate::range::RangeKind::Cte(cte_index);
                 }
-                BaseKind::Cte { number, is_work_table }
+                BaseKind::Cte { cte_index, is_work_table }
             }
             RteKind::Join | RteKind::Excluded | RteKind::Returned(_) => {
                 return Err(PgError::internal("a join or EXCLUDED is no base relation"));
@@ -90,7 +90,7 @@ impl LevelPlanner<'_, '_> {
         mut query: Query,
         is_barrier: bool,
     ) -> PgResult<PlannedLevel> {
-        let range = base.range;
+        let range = base.rt_index;
         for clause in std::mem::take(&mut base.restrictions) {
             if !is_barrier || self.builder.is_leakproof(&clause.expr) {
                 let source = condition_source(self.builder, &clause);
@@ -166,7 +166,7 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn estimate_base_rel_size(&self, base: &mut BaseRel, local: usize) -> PgResult<()> {
         match &base.kind {
             BaseKind::Table { relid, size } => {
-                let columns = &self.builder.ranges[base.range].column_types;
+                let columns = &self.builder.ranges[base.rt_index].column_types;
                 let row_width =
                     columns.iter().filter(|ty| ty.type_oid != 0).map(|ty| cost::type_width(*ty)).sum();
                 (base.pages, base.tuples) = cost::table_size(size, row_width);
@@ -175,7 +175,7 @@ impl LevelPlanner<'_, '_> {
                     let visible = f64::from(size.all_visible_pages.max(0)) / f64::from(size.pages);
                     base.all_visible_fraction = visible.min(1.0);
                 }
-                if let Some(sample) = &self.builder.ranges[base.range].sample {
+                if let Some(sample) = &self.builder.ranges[base.rt_index].sample {
                     let fraction = sampled_fraction(sample, base.tuples);
                     base.tuples = clamp_rows(base.tuples * fraction);
                     if sample.method != SampleMethod::Bernoulli {
@@ -205,9 +205,9 @@ impl LevelPlanner<'_, '_> {
                 }
             }
             BaseKind::Undetermined => {}
-            BaseKind::Values { rows } => base.tuples = *rows as f64,
-            BaseKind::Cte { number, is_work_table } => {
-                let state = &self.builder.ctes[*number];
+            BaseKind::Values { row_count } => base.tuples = *row_count as f64,
+            BaseKind::Cte { cte_index, is_work_table } => {
+                let state = &self.builder.ctes[*cte_index];
                 base.tuples = clamp_rows(if *is_work_table { state.rows * 10.0 } else { state.rows });
             }
         }
@@ -241,22 +241,22 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    pub(crate) fn scan_paths(&mut self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Vec<Rc<Path>>> {
-        if let Some(paths) = self.remote_scan_paths(range, clauses)? {
+    pub(crate) fn scan_paths(&mut self, rt_index: usize, clauses: &[Rc<Clause>]) -> PgResult<Vec<Rc<Path>>> {
+        if let Some(paths) = self.remote_scan_paths(rt_index, clauses)? {
             return Ok(paths);
         }
         let mut paths = Vec::new();
-        let base = &self.base_rels[&range];
+        let base = &self.base_rels[&rt_index];
         match &base.kind {
             BaseKind::Table { .. } => {
-                self.add_path(&mut paths, self.seq_scan_path(range, clauses)?);
+                self.add_path(&mut paths, self.seq_scan_path(rt_index, clauses)?);
                 // TABLESAMPLE samples the table's blocks, so it cannot use an index.
-                if self.builder.ranges[range].sample.is_some() {
+                if self.builder.ranges[rt_index].sample.is_some() {
                     return Ok(paths);
                 }
-                self.add_index_paths(range, clauses, &mut paths)?;
-                self.add_bitmap_paths(range, clauses, &mut paths)?;
-                self.add_tid_paths(range, clauses, &mut paths)?;
+                self.add_index_paths(rt_index, clauses, &mut paths)?;
+                self.add_bitmap_paths(rt_index, clauses, &mut paths)?;
+                self.add_tid_paths(rt_index, clauses, &mut paths)?;
             }
             BaseKind::Undetermined => {
                 return Err(PgError::internal("a relation is opened before it is scanned"));
@@ -267,32 +267,32 @@ impl LevelPlanner<'_, '_> {
             BaseKind::Subquery(planned) => {
                 let planned = planned.clone();
                 for sub in &planned.paths {
-                    let order = self.convert_subquery_order(range, &planned.level, &sub.order)?;
-                    let path = self.subquery_scan_path(range, &planned.level, sub, clauses, order)?;
+                    let order = self.convert_subquery_order(rt_index, &planned.level, &sub.order)?;
+                    let path = self.subquery_scan_path(rt_index, &planned.level, sub, clauses, order)?;
                     self.add_path(&mut paths, path);
                 }
-                self.add_parameterized_subquery(range, clauses, &mut paths)?;
+                self.add_parameterized_subquery(rt_index, clauses, &mut paths)?;
             }
             BaseKind::Function => {
-                let kind = PathKind::Function { range, clauses: clauses.to_vec() };
-                let local = self.builder.local_range_indexes[range];
+                let kind = PathKind::Function { rt_index, clauses: clauses.to_vec() };
+                let local = self.builder.local_range_indexes[rt_index];
                 let RteKind::Function { functions, .. } = &self.query.rtable[local].kind else {
                     unreachable!()
                 };
                 let calls: Vec<Expr> = functions.iter().map(|function| function.call.clone()).collect();
                 let call_cost = exprs_cost(self.builder, &calls)?;
                 let startup = call_cost.startup + call_cost.total;
-                paths.push(self.simple_scan_path(range, kind, clauses, startup, 0.0)?);
+                paths.push(self.simple_scan_path(rt_index, kind, clauses, startup, 0.0)?);
             }
             BaseKind::Values { .. } => {
-                let kind = PathKind::Values { range, clauses: clauses.to_vec() };
+                let kind = PathKind::Values { rt_index, clauses: clauses.to_vec() };
                 let operator = self.builder.ctx.settings.cpu_operator_cost;
-                paths.push(self.simple_scan_path(range, kind, clauses, 0.0, operator)?);
+                paths.push(self.simple_scan_path(rt_index, kind, clauses, 0.0, operator)?);
             }
             BaseKind::Cte { .. } => {
-                let kind = PathKind::Cte { range, clauses: clauses.to_vec() };
+                let kind = PathKind::Cte { rt_index, clauses: clauses.to_vec() };
                 let tuple = self.builder.ctx.settings.cpu_tuple_cost;
-                paths.push(self.simple_scan_path(range, kind, clauses, 0.0, tuple)?);
+                paths.push(self.simple_scan_path(rt_index, kind, clauses, 0.0, tuple)?);
             }
         }
         Ok(paths)
@@ -304,9 +304,9 @@ impl LevelPlanner<'_, '_> {
         path::add_path(paths, Rc::new(path), self.tuple_fraction > 0.0);
     }
 
-    pub(crate) fn seq_scan_path(&self, range: usize, clauses: &[Rc<Clause>]) -> PgResult<Path> {
+    pub(crate) fn seq_scan_path(&self, rt_index: usize, clauses: &[Rc<Clause>]) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
-        let base = &self.base_rels[&range];
+        let base = &self.base_rels[&rt_index];
         let quals = exprs_cost(self.builder, clauses.iter().map(|clause| &clause.expr))?;
         let mut startup_cost = quals.startup;
         if !base.allows_method(MethodSet::SEQ_SCAN, settings.enable_seqscan) {
@@ -314,8 +314,8 @@ impl LevelPlanner<'_, '_> {
         }
         let run = base.pages * settings.seq_page_cost + (settings.cpu_tuple_cost + quals.total) * base.tuples;
         Ok(Path {
-            kind: PathKind::SeqScan { range, clauses: clauses.to_vec() },
-            relids: RelSet::single(range),
+            kind: PathKind::SeqScan { rt_index, clauses: clauses.to_vec() },
+            relids: RelSet::single(rt_index),
             required_outer: base.lateral_relids.clone(),
             rows: base.rows,
             startup_cost,
@@ -353,14 +353,14 @@ impl LevelPlanner<'_, '_> {
 
     pub(crate) fn subquery_scan_path(
         &self,
-        range: usize,
+        rt_index: usize,
         level: &Rc<crate::planner::level::Level>,
         sub: &Rc<Path>,
         clauses: &[Rc<Clause>],
         order: Vec<PathKey>,
     ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
-        let base = &self.base_rels[&range];
+        let base = &self.base_rels[&rt_index];
         let quals = exprs_cost(self.builder, clauses.iter().map(|clause| &clause.expr))?;
         let mut cost =
             Cost { startup: sub.startup_cost + quals.startup, total: sub.total_cost + quals.startup };
@@ -370,12 +370,12 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(Path {
             kind: PathKind::Subquery {
-                range,
+                rt_index,
                 level: level.clone(),
-                sub: sub.clone(),
+                input: sub.clone(),
                 clauses: clauses.to_vec(),
             },
-            relids: RelSet::single(range),
+            relids: RelSet::single(rt_index),
             required_outer: base.lateral_relids.clone(),
             rows: base.rows,
             startup_cost: cost.startup,

@@ -24,7 +24,7 @@ use std::sync::Arc;
 /// The cost of a union or intersection of two bitmaps, in operator calls.
 const COMBINE_COST_IN_OPERATORS: f64 = 100.0;
 /// The number of cheapest bitmaps considered for an intersection. It is limited because the search tries every pair.
-const MAX_CANDIDATES: usize = 20;
+const MAX_INTERSECTION_CANDIDATES: usize = 20;
 
 impl LevelPlanner<'_, '_> {
     /// Adds the best bitmap scan for a table's own restrictions, if an index applies, and its parameterized bitmap
@@ -42,7 +42,7 @@ impl LevelPlanner<'_, '_> {
         if self.builder.ranges[range].parent.is_some() || !self.has_bitmap_only_join_clause(range)? {
             return Ok(());
         }
-        for outer in self.outer_sets(range) {
+        for outer in self.joined_rel_sets(range) {
             let joins = self.parameterized_clauses(range, &outer)?;
             if let Some(path) = self.parameterized_bitmap_path(range, &joins, &outer)? {
                 self.add_path(paths, path);
@@ -218,7 +218,7 @@ impl LevelPlanner<'_, '_> {
             let cost = bitmap_cost(self.builder, a).total_cmp(&bitmap_cost(self.builder, b));
             cost.then(a.selectivity.total_cmp(&b.selectivity))
         });
-        candidates.truncate(MAX_CANDIDATES);
+        candidates.truncate(MAX_INTERSECTION_CANDIDATES);
         let mut best: Option<(f64, Rc<BitmapPath>)> = None;
         for (at, first) in candidates.iter().enumerate() {
             let mut chosen = first.clone();
@@ -291,13 +291,13 @@ impl LevelPlanner<'_, '_> {
     /// Builds the bitmap heap scan path for a bitmap.
     fn bitmap_heap_path(
         &self,
-        range: usize,
+        rt_index: usize,
         bitmap: &Rc<BitmapPath>,
         clauses: &[Rc<Clause>],
         loops: f64,
     ) -> PgResult<Path> {
         let (base, (startup_cost, total_cost)) =
-            (&self.base_rels[&range], self.bitmap_heap_cost(range, bitmap, clauses, loops)?);
+            (&self.base_rels[&rt_index], self.bitmap_heap_cost(rt_index, bitmap, clauses, loops)?);
         let mut guaranteed = Vec::new();
         bitmap.collect_clauses(&mut guaranteed);
         for clause in clauses.iter().filter(|clause| matches!(clause.expr, Expr::Or(_))) {
@@ -312,12 +312,12 @@ impl LevelPlanner<'_, '_> {
         };
         Ok(Path {
             kind: PathKind::BitmapHeap {
-                range,
+                rt_index,
                 bitmap: bitmap.clone(),
                 filter: clauses.iter().filter(|clause| !tested(clause)).cloned().collect(),
                 implied_clauses: guaranteed,
             },
-            relids: RelSet::single(range),
+            relids: RelSet::single(rt_index),
             required_outer: base.lateral_relids.clone(),
             rows: base.rows,
             startup_cost,

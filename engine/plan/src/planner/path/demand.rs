@@ -23,7 +23,7 @@ pub(crate) struct RequestedOutput {
     /// How many rows will be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
     pub tuple_fraction: f64,
     /// The range-table entry under which the enclosing query sees this query level.
-    pub range: usize,
+    pub rt_index: usize,
     /// A sort order that the enclosing query can use, in terms of the columns of `range`.
     pub order: Vec<SortItem>,
     /// Whether the level is a branch of UNION ALL.
@@ -55,13 +55,13 @@ impl LevelPlanner<'_, '_> {
             return Ok(RequestedOutput::default());
         }
         let takes_expressions = is_union && self.builder.is_enabled(Rewrite::OrderedAppend);
-        let takes_all_rows = base.restrictions.is_empty() && self.keeps_scanned_rows();
-        let order = self.computable_keys(order, base.range)?.into_iter().take_while(|key| {
+        let takes_all_rows = base.restrictions.is_empty() && self.outputs_every_scanned_row();
+        let order = self.computable_keys(order, base.rt_index)?.into_iter().take_while(|key| {
             is_column(&key.expr) || takes_expressions && (takes_all_rows || !key_can_fail(&key.expr))
         });
         Ok(RequestedOutput {
             tuple_fraction,
-            range: base.range,
+            rt_index: base.rt_index,
             order: order.collect(),
             is_union_branch: false,
         })
@@ -84,11 +84,12 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn requested_order(&mut self) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
         for SortItem { expr, descending, nulls_first, operator } in self.requested_output.order.clone() {
-            let Some(own) = substitute_targets(&expr, self.requested_output.range, &self.query.target_list)
+            let Some(own) =
+                substitute_targets(&expr, self.requested_output.rt_index, &self.query.target_list)
             else {
                 break;
             };
-            if inspect::returns_set(&own) || key_can_fail(&expr) && !self.keeps_scanned_rows() {
+            if inspect::returns_set(&own) || key_can_fail(&expr) && !self.outputs_every_scanned_row() {
                 break;
             }
             let key =
@@ -128,7 +129,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether every row that a scan returns reaches the output, because there is no join and no set-returning target
     /// that could remove it.
-    fn keeps_scanned_rows(&self) -> bool {
+    fn outputs_every_scanned_row(&self) -> bool {
         self.from_rels.len() == 1 && !self.query.has_target_srfs
     }
 }

@@ -74,14 +74,14 @@ fn has_no_rows(paths: &[Rc<Path>]) -> bool {
 fn is_empty_path(path: &Path) -> bool {
     match &path.kind {
         PathKind::Result { conditions } => conditions.iter().any(inspect::is_false_or_null),
-        PathKind::Subquery { sub, .. }
-        | PathKind::SetOpLeaf { sub, .. }
-        | PathKind::Compute { sub, .. }
-        | PathKind::ProjectSet { sub, .. }
-        | PathKind::Sort { sub, .. }
-        | PathKind::Unique { sub, .. }
-        | PathKind::Distinct { sub, .. }
-        | PathKind::Limit { sub, .. } => is_empty_path(sub),
+        PathKind::Subquery { input, .. }
+        | PathKind::SetOpLeaf { input, .. }
+        | PathKind::Compute { input, .. }
+        | PathKind::ProjectSet { input, .. }
+        | PathKind::Sort { input, .. }
+        | PathKind::Unique { input, .. }
+        | PathKind::Distinct { input, .. }
+        | PathKind::Limit { input, .. } => is_empty_path(input),
         _ => false,
     }
 }

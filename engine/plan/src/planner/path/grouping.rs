@@ -25,7 +25,7 @@ impl LevelPlanner<'_, '_> {
         let computed: Vec<Expr> = keys.iter().filter(|key| !matches!(key, Expr::Var(_))).cloned().collect();
         let mut inputs = keys.clone();
         let mut targets = self.query.target_list.clone();
-        let mut parts = self.parts_to_group(&group_by, &keys)?;
+        let mut parts = self.partitionwise_grouping_inputs(&group_by, &keys)?;
         if !computed.is_empty() {
             let (with_keys, range) = self.compute_values(paths, computed)?;
             paths = with_keys;
@@ -100,16 +100,16 @@ impl LevelPlanner<'_, '_> {
         outputs.extend(dependent_columns.iter().cloned());
         outputs.extend(calls.iter().map(|call| Expr::Aggregate(Box::new(call.clone()))));
         outputs.extend(grouping_calls.iter().map(|keys| Expr::Grouping { keys: keys.clone(), levels_up: 0 }));
-        let range = match self.query.grouping_sets {
+        let output_rt_index = match self.query.grouping_sets {
             // A key is NULL in the sets that lack it, so its equivalences no longer hold.
             Some(_) => self.new_range_without_equivalences(outputs.clone()),
             None => self.new_computed_range(outputs.clone())?,
         };
-        self.replace_exprs_above_grouping(group_by, &outputs, range);
+        self.replace_exprs_above_grouping(group_by, &outputs, output_rt_index);
         for call in &mut calls {
             call.args[..call.direct_args]
                 .iter_mut()
-                .for_each(|arg| replace_with_grouping_outputs(self.builder, arg, &outputs, range));
+                .for_each(|arg| replace_with_grouping_outputs(self.builder, arg, &outputs, output_rt_index));
         }
         let mut having = Vec::new();
         if let Some(condition) = self.query.having.take() {
@@ -126,7 +126,7 @@ impl LevelPlanner<'_, '_> {
             })
             .collect();
         Ok(AggregateSpec {
-            range,
+            output_rt_index,
             keys: items,
             dependent_columns,
             calls,
@@ -239,9 +239,9 @@ impl LevelPlanner<'_, '_> {
         }
         let kind =
             if spec.calls.is_empty() && strategy == AggStrategy::Sorted && spec.grouping_calls.is_empty() {
-                PathKind::Group { sub: sub.clone(), spec: spec.clone() }
+                PathKind::Group { input: sub.clone(), spec: spec.clone() }
             } else {
-                PathKind::Aggregate { sub: sub.clone(), spec: spec.clone(), strategy }
+                PathKind::Aggregate { input: sub.clone(), spec: spec.clone(), strategy }
             };
         Ok(Path { order, ..self.grouped_path(kind, sub, spec, cost)? })
     }
@@ -259,10 +259,14 @@ impl LevelPlanner<'_, '_> {
             .having
             .iter()
             .try_fold(1.0, |product, condition| Ok::<f64, PgError>(product * self.selectivity(condition)?))?;
-        let width = self.builder.ranges[spec.range].column_types.iter().map(|ty| cost::type_width(*ty)).sum();
+        let width = self.builder.ranges[spec.output_rt_index]
+            .column_types
+            .iter()
+            .map(|ty| cost::type_width(*ty))
+            .sum();
         Ok(Path {
             kind,
-            relids: RelSet::single(spec.range),
+            relids: RelSet::single(spec.output_rt_index),
             required_outer: sub.required_outer.clone(),
             rows: clamp_rows(groups * selectivity),
             startup_cost: cost.startup + having.startup,
@@ -299,7 +303,7 @@ impl LevelPlanner<'_, '_> {
             })
             .collect();
         Ok(Path {
-            kind: PathKind::Distinct { sub: sub.clone(), keys },
+            kind: PathKind::Distinct { input: sub.clone(), keys },
             relids: sub.relids.clone(),
             required_outer: sub.required_outer.clone(),
             rows: groups,
@@ -465,7 +469,7 @@ fn expand_computed_columns(builder: &Builder<'_>, expr: &Expr) -> Expr {
             }
             _ => None,
         });
-        if !changed || copies::expr_node_count(&result) > copies::MAX_ADDED_NODES {
+        if !changed || copies::expr_node_count(&result) > copies::MAX_ADDED_EXPR_NODES {
             break;
         }
     }

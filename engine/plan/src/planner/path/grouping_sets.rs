@@ -13,7 +13,7 @@ use crate::builder::Builder;
 use crate::planner::estimate::cost::{self, Cost};
 use crate::planner::level::LevelPlanner;
 use crate::planner::path::{self, AggregateSpec, Path, PathKey, PathKind};
-use chains::{Chain, divide_into_chains};
+use chains::{GroupingSetChain, divide_into_chains};
 use redoubt_analyze::query::{Query, SortGroup, TargetEntry};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
@@ -22,7 +22,7 @@ use std::rc::Rc;
 /// One way to compute all grouping sets, by dividing them into sorted passes and hash tables.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupingPasses {
-    pub sorted_chains: Vec<Chain>,
+    pub sorted_chains: Vec<GroupingSetChain>,
     /// The hashed sets, as (set number, keys).
     pub hashed_sets: Vec<(usize, Vec<usize>)>,
     /// The ordering operator of each key.
@@ -73,7 +73,7 @@ impl GroupingPasses {
 }
 
 /// Returns the input order that lets a query with grouping sets skip its first sort.
-pub(super) fn input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
+pub(super) fn grouping_input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
     Ok(match query.grouping_sets {
         Some(_) => group_keys_at(query, GroupingPasses::all_sorted(query)?.input_sort_keys()),
         None => query.group_by.clone(),
@@ -107,7 +107,7 @@ impl LevelPlanner<'_, '_> {
         let hashable = self.hashable_chains(&all_sorted, spec, targets, &groups)?;
 
         let further = Vec::from_iter(hashable.iter().copied().filter(|(at, _)| *at > 0));
-        let mut mixed = all_sorted.with_hashed_chains(chains_that_fit(further, room).into_iter());
+        let mut mixed = all_sorted.with_hashed_chains(choose_chains_to_hash(further, room).into_iter());
         mixed.hashed_sets.reverse();
         let mut ways = Vec::new();
         for input in self.ordered_paths(paths, &order, 0.0)? {
@@ -117,7 +117,9 @@ impl LevelPlanner<'_, '_> {
             ways.push((input, all_sorted.clone()));
         }
         let count = all_sorted.sorted_chains.len();
-        if !path::order_satisfies(&cheapest.order, &order) && chains_that_fit(hashable, room).len() == count {
+        if !path::order_satisfies(&cheapest.order, &order)
+            && choose_chains_to_hash(hashable, room).len() == count
+        {
             ways.push((cheapest.clone(), all_sorted.with_hashed_chains(0..count)));
         }
         let mut result = Vec::new();
@@ -126,7 +128,7 @@ impl LevelPlanner<'_, '_> {
             let (cost, order) =
                 (passes_cost(self.builder, &input, &spec, &groups)?, self.grouping_output_order(&spec)?);
             let kind = PathKind::Aggregate {
-                sub: input.clone(),
+                input: input.clone(),
                 spec: spec.clone(),
                 strategy: spec.passes.strategy(),
             };
@@ -165,7 +167,8 @@ impl LevelPlanner<'_, '_> {
         };
         let in_all_sets = chain.sets.last().map_or(0, |(_, width)| *width);
         for (at, &number) in chain.keys.iter().enumerate() {
-            let (key, column) = (self.query.group_by[number], self.builder.computed_var(spec.range, number));
+            let (key, column) =
+                (self.query.group_by[number], self.builder.computed_var(spec.output_rt_index, number));
             match self.path_key(&column, &key)? {
                 Some(own) if at < in_all_sets || !key.nulls_first => order.push(own),
                 _ => break,
@@ -214,7 +217,7 @@ fn passes_cost(builder: &Builder<'_>, input: &Path, spec: &AggregateSpec, groups
 
 /// Selects the chains of nested grouping sets to hash. Together they may have at most `room` groups. Each hashed chain
 /// saves one sort, so the smallest are chosen first.
-fn chains_that_fit(mut chains: Vec<(usize, f64)>, mut room: f64) -> Vec<usize> {
+fn choose_chains_to_hash(mut chains: Vec<(usize, f64)>, mut room: f64) -> Vec<usize> {
     chains.sort_by(|a, b| a.1.total_cmp(&b.1));
     let mut taken = Vec::from_iter(chains.into_iter().map_while(|(at, groups)| {
         room -= groups;

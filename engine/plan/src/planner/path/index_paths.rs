@@ -367,7 +367,7 @@ impl LevelPlanner<'_, '_> {
     #[allow(clippy::too_many_arguments)]
     fn index_scan_path(
         &self,
-        range: usize,
+        rt_index: usize,
         index: &Arc<IndexInfo>,
         conditions: &[IndexClause],
         restrictions: &[Rc<Clause>],
@@ -376,7 +376,7 @@ impl LevelPlanner<'_, '_> {
         order: Vec<PathKey>,
     ) -> PgResult<Path> {
         let settings = self.builder.ctx.settings;
-        let base = &self.base_rels[&range];
+        let base = &self.base_rels[&rt_index];
         let tested =
             |clause: &Rc<Clause>| conditions.iter().any(|condition| Rc::ptr_eq(&condition.clause, clause));
         let mut filter: Vec<Rc<Clause>> =
@@ -385,10 +385,10 @@ impl LevelPlanner<'_, '_> {
         let mut loops =
             enclosing_loop_count(self.builder, conditions.iter().map(|condition| &condition.clause));
         if !outer.is_empty() {
-            let allowed = outer.union(&RelSet::single(range));
+            let allowed = outer.union(&RelSet::single(rt_index));
             let movable = base.join_clauses.iter().filter(|clause| {
                 clause.required_relids.is_subset_of(&allowed)
-                    && !clause.outer_relids.contains(range)
+                    && !clause.outer_relids.contains(rt_index)
                     && !clause.is_outer_join_delayed
                     && !tested(clause)
             });
@@ -406,11 +406,11 @@ impl LevelPlanner<'_, '_> {
         }
         let index_cost = self.index_cost(base, index, conditions, loops)?;
         let mut cost = self.index_scan_cost(base, index, &index_cost, &filter, (index_only, loops))?;
-        let unneeded_columns = self.unneeded_columns(range, index, restrictions, conditions);
+        let unneeded_columns = self.unneeded_columns(rt_index, index, restrictions, conditions);
         let (index, conditions) = (index.clone(), conditions.to_vec());
         let kind = PathKind::IndexScan {
             fetched_rows: clamp_rows(index_cost.selectivity * base.tuples),
-            range,
+            rt_index,
             index,
             conditions,
             filter,
@@ -425,7 +425,7 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(Path {
             kind,
-            relids: RelSet::single(range),
+            relids: RelSet::single(rt_index),
             required_outer: outer.union(&base.lateral_relids),
             rows,
             startup_cost: cost.startup,
@@ -534,7 +534,7 @@ pub(crate) fn is_index_predicate_implied(
     clauses: &[Rc<Clause>],
 ) -> PgResult<bool> {
     let Some(predicate) = &index.predicate else { return Ok(true) };
-    let mut predicate = map_to_range(predicate, range);
+    let mut predicate = rebind_index_expr(predicate, range);
     builder.fold_condition(&mut predicate)?;
     let conditions: Vec<&Expr> = clauses.iter().map(|clause| &clause.expr).collect();
     implies(builder, &conditions, &predicate)
@@ -543,7 +543,7 @@ pub(crate) fn is_index_predicate_implied(
 /// Returns the expression or table column that an index column stores.
 fn indexed_expr(builder: &Builder<'_>, range: usize, column: &IndexColumn) -> Expr {
     match &column.expr {
-        Some(expr) => map_to_range(expr, range),
+        Some(expr) => rebind_index_expr(expr, range),
         None => {
             let ty = builder.ranges[range].column_types[column.attno as usize - 1];
             crate::builder::column_var(range, column.attno, ty)
@@ -568,7 +568,7 @@ pub(crate) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) ->
     let expr = strip_relabel(expr);
     match &column.expr {
         None => matches!(expr, Expr::Var(var) if var.rt == range && var.attno == column.attno),
-        Some(indexed) => exprs_equal(strip_relabel(&map_to_range(indexed, range)), expr),
+        Some(indexed) => exprs_equal(strip_relabel(&rebind_index_expr(indexed, range)), expr),
     }
 }
 
@@ -584,7 +584,7 @@ fn is_usable_key_type(column: &IndexColumn, declared: redoubt_functions::Oid) ->
 }
 
 /// Rewrites an index expression, which refers to range-table entry 0, to refer to `range`.
-pub(crate) fn map_to_range(expr: &Expr, range: usize) -> Expr {
+pub(crate) fn rebind_index_expr(expr: &Expr, range: usize) -> Expr {
     let mut expr = expr.clone();
     inspect::replace_vars(&mut expr, &mut |var| (var.rt == 0).then(|| Expr::Var(Var { rt: range, ..*var })));
     expr

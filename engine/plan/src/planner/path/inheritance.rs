@@ -54,9 +54,14 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Registers one partition or inheritance child as a base relation that takes no part in the join search.
-    fn add_member_table(&mut self, parent: usize, local: usize, table: MemberTable) -> PgResult<usize> {
+    fn add_member_table(
+        &mut self,
+        parent_rt_index: usize,
+        local: usize,
+        table: MemberTable,
+    ) -> PgResult<usize> {
         let range = self.builder.ranges.len();
-        let item = &self.builder.ranges[parent];
+        let item = &self.builder.ranges[parent_rt_index];
         let RangeKind::Relation { desc, .. } = &item.kind else {
             return Err(PgError::internal("a tree's item is a table"));
         };
@@ -68,7 +73,7 @@ impl LevelPlanner<'_, '_> {
                 false => table.desc.position(&attr.name).map_or(0, |at| at as i16 + 1),
             })
             .collect();
-        let columns = ChildColumns { parent, attnos, desc: desc.clone() };
+        let columns = ChildColumns { parent_rt_index, attnos, desc: desc.clone() };
         // Column aliases of the parent also apply to the member's columns.
         let names = table.desc.attrs.iter().enumerate().map(|(at, attr)| {
             columns
@@ -83,9 +88,9 @@ impl LevelPlanner<'_, '_> {
                 .collect(),
             kind: RangeKind::Relation { relid: table.relid, relkind: table.relkind, desc: table.desc },
             sample: item.sample.clone(),
-            parent: Some(parent),
+            parent: Some(parent_rt_index),
         };
-        let used = self.builder.used_columns(parent);
+        let used = self.builder.used_columns(parent_rt_index);
         let used = used.into_iter().filter_map(|attno| columns.child_attno(attno)).collect();
         self.builder.ranges.push(entry);
         self.builder.local_range_indexes.push(local);
@@ -180,7 +185,7 @@ impl LevelPlanner<'_, '_> {
                 .collect();
             for &member in members {
                 for known in &own {
-                    let expr = self.builder.map_to_member(&known.expr, range, member);
+                    let expr = self.builder.map_to_child_table(&known.expr, range, member);
                     let relids = RelSet::single(member);
                     self.equivalence_classes[class].members.push(EquivalenceMember {
                         expr,
@@ -202,7 +207,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<Rc<Clause>>> {
         let mut own = Vec::with_capacity(clauses.len());
         for clause in clauses {
-            let expr = self.builder.map_to_member(&clause.expr, range, member);
+            let expr = self.builder.map_to_child_table(&clause.expr, range, member);
             let mut copy = self.make_clause(
                 expr,
                 clause.is_pushed_down,
@@ -303,7 +308,7 @@ impl LevelPlanner<'_, '_> {
         let mut expr = column.expr.clone();
         map_columns_by_name(&mut expr, &facts.desc, desc);
         let (expr, class) = (
-            super::index_paths::map_to_range(&expr, range),
+            super::index_paths::rebind_index_expr(&expr, range),
             &self.equivalence_classes[self.canonical_class(key.equivalence_class)],
         );
         let is_key = |member: &EquivalenceMember| {
@@ -320,7 +325,7 @@ impl LevelPlanner<'_, '_> {
         };
         Ok((key.family, class.collation) == (column.family, column.collation)
             && class.members.iter().any(is_key)
-            && column.determines_partition(self.builder.ctx.env)?
+            && column.can_infer_partition(self.builder.ctx.env)?
             && live.iter().all(is_next))
     }
 
@@ -353,7 +358,7 @@ impl LevelPlanner<'_, '_> {
         live: &[usize],
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
-        for outer in super::parameterization::with_pairwise_unions(&self.outer_sets(range)) {
+        for outer in super::parameterization::with_pairwise_unions(&self.joined_rel_sets(range)) {
             let tested = self.parameterized_clauses(range, &outer)?;
             let mut children = Vec::with_capacity(live.len());
             let mut indexed = false;
@@ -382,7 +387,7 @@ impl LevelPlanner<'_, '_> {
     /// Whether a partition or inheritance child has a parameterized index scan that carries no cost penalty for being
     /// disabled.
     pub(crate) fn has_enabled_parameterized_scan(&mut self, range: usize, member: usize) -> PgResult<bool> {
-        for outer in super::parameterization::with_pairwise_unions(&self.outer_sets(range)) {
+        for outer in super::parameterization::with_pairwise_unions(&self.joined_rel_sets(range)) {
             let tested = self.parameterized_clauses(range, &outer)?;
             let joins = self.translate_clauses_to_member(&tested, range, member)?;
             let (scan, by_index) = self.parameterized_scan(member, &joins, &outer)?;
@@ -497,7 +502,7 @@ impl LevelPlanner<'_, '_> {
 
 impl crate::builder::Builder<'_> {
     /// Rewrites an expression over an inheritance parent to refer to one of its partitions or children.
-    pub(crate) fn map_to_member(&self, expr: &Expr, item: usize, member: usize) -> Expr {
+    pub(crate) fn map_to_child_table(&self, expr: &Expr, item: usize, member: usize) -> Expr {
         let mut expr = expr.clone();
         let columns = &self.child_columns[&member];
         inspect::replace_vars(&mut expr, &mut |var| {

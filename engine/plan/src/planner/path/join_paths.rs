@@ -177,7 +177,7 @@ impl LevelPlanner<'_, '_> {
             total_cost: cost.total + disabled,
             width: sub.width,
             order: Vec::new(),
-            kind: PathKind::Distinct { sub, keys: items },
+            kind: PathKind::Distinct { input: sub, keys: items },
         })))
     }
 
@@ -462,7 +462,7 @@ fn enforced_clauses(path: &Path) -> Vec<Rc<Clause>> {
         PathKind::Append { enforced_clauses: tested, .. } | PathKind::TidScan { conditions: tested, .. } => {
             tested.clone()
         }
-        PathKind::Material(sub) | PathKind::Memoize { sub, .. } => enforced_clauses(sub),
+        PathKind::Material(input) | PathKind::Memoize { input, .. } => enforced_clauses(input),
         _ => Vec::new(),
     }
 }

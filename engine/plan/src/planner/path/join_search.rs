@@ -74,7 +74,7 @@ impl LevelPlanner<'_, '_> {
         let mut levels: Vec<Vec<RelSet>> = vec![Vec::new(), initial];
         for level in 2..=count {
             let mut made: Vec<RelSet> = Vec::new();
-            self.search_level(&levels, level, &mut made)?;
+            self.search_one_join_level(&levels, level, &mut made)?;
             if made.is_empty() && level == count {
                 if self.special_joins.iter().any(|special| special.join_type == JoinType::Full) {
                     return Err(PgError::new(
@@ -89,7 +89,12 @@ impl LevelPlanner<'_, '_> {
         Ok(levels[count].remove(0))
     }
 
-    fn search_level(&mut self, levels: &[Vec<RelSet>], level: usize, made: &mut Vec<RelSet>) -> PgResult<()> {
+    fn search_one_join_level(
+        &mut self,
+        levels: &[Vec<RelSet>],
+        level: usize,
+        made: &mut Vec<RelSet>,
+    ) -> PgResult<()> {
         for (at, old) in levels[level - 1].iter().enumerate() {
             // At the second level each pair would be visited twice, so try only later sets.
             let others = if level == 2 { &levels[1][at + 1..] } else { &levels[1][..] };
@@ -98,7 +103,7 @@ impl LevelPlanner<'_, '_> {
                 if old.overlaps(other) {
                     continue;
                 }
-                if !connected || self.are_connected(old, other)? {
+                if !connected || self.have_reason_to_join(old, other)? {
                     self.try_join(old, other, made)?;
                 }
             }
@@ -111,7 +116,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 let others = if small == large { &levels[large][at + 1..] } else { &levels[large][..] };
                 for other in others {
-                    if !old.overlaps(other) && self.are_connected(old, other)? {
+                    if !old.overlaps(other) && self.have_reason_to_join(old, other)? {
                         self.try_join(old, other, made)?;
                     }
                 }
@@ -140,7 +145,7 @@ impl LevelPlanner<'_, '_> {
                     for right in left + 1..sets.len() {
                         let joined = sets[left].union(&sets[right]);
                         if tried.insert((joined.clone(), connected_only))
-                            && (!connected_only || self.are_connected(&sets[left], &sets[right])?)
+                            && (!connected_only || self.have_reason_to_join(&sets[left], &sets[right])?)
                         {
                             self.try_join(&sets[left], &sets[right], &mut Vec::new())?;
                             if connected_only {
@@ -199,7 +204,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a clause joins the two sets, or an outer join or lateral reference forces them together.
-    fn are_connected(&self, left: &RelSet, right: &RelSet) -> PgResult<bool> {
+    fn have_reason_to_join(&self, left: &RelSet, right: &RelSet) -> PgResult<bool> {
         let by_clause = self.external_join_clauses(left).any(|clause| clause.required_relids.overlaps(right));
         let by_class = self.equivalence_classes.iter().any(|class| {
             class.merged_into.is_none()
@@ -229,13 +234,13 @@ impl LevelPlanner<'_, '_> {
             completes(left, right) || completes(right, left) || grows_right || grows_left
         };
         self.special_joins.iter().any(joins)
-            && !self.has_legal_clause_join(left)
-            && !self.has_legal_clause_join(right)
+            && !self.can_join_using_clause(left)
+            && !self.can_join_using_clause(right)
     }
 
     /// Whether some join clause allows a legal join of this set of relations with another relation. If so, the search
     /// need not force a join that has no join clause.
-    fn has_legal_clause_join(&self, set: &RelSet) -> bool {
+    fn can_join_using_clause(&self, set: &RelSet) -> bool {
         self.from_rels.iter().filter(|&range| !set.contains(range)).any(|range| {
             let other = RelSet::single(range);
             self.external_join_clauses(set).any(|clause| clause.required_relids.overlaps(&other))

@@ -169,7 +169,7 @@ impl LevelPlanner<'_, '_> {
         };
         let mut query = unplanned.query.clone();
         // Like a join condition, this condition must not fail on rows that a branch would remove.
-        let pushed = if has_nested_subqueries(&query) {
+        let pushed = if has_non_table_branch_input(&query) {
             PushdownResult::NotPushed
         } else {
             push_down(self.builder, &mut query, range, not_null, ConditionSource::Join)?
@@ -186,7 +186,7 @@ impl LevelPlanner<'_, '_> {
 
 /// Whether a branch of a UNION ALL reads anything other than tables. Pulling up such a FROM item may replace a column
 /// by an expression that can fail.
-fn has_nested_subqueries(union: &Query) -> bool {
+fn has_non_table_branch_input(union: &Query) -> bool {
     let is_table = |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Relation { .. } | RteKind::Join);
     let mut entries = union.rtable.iter();
     entries

@@ -42,13 +42,13 @@ impl LevelPlanner<'_, '_> {
     /// Returns the scan of a vector index, if the query orders by its distance.
     pub(crate) fn nearest_neighbor_path(
         &self,
-        range: usize,
+        rt_index: usize,
         index: &Arc<IndexInfo>,
         filter: &[Rc<Clause>],
     ) -> PgResult<Option<Path>> {
         let IndexForm::Vector { method, operator, .. } = index.form else { return Ok(None) };
-        let Some(order) = self.vector_distance_order(range, index, operator) else { return Ok(None) };
-        let (settings, base) = (self.builder.ctx.settings, &self.base_rels[&range]);
+        let Some(order) = self.vector_distance_order(rt_index, index, operator) else { return Ok(None) };
+        let (settings, base) = (self.builder.ctx.settings, &self.base_rels[&rt_index]);
         let compared = match method {
             VectorIndexMethod::Hnsw { m, .. } => DEFAULT_EF_SEARCH * m as f64,
             VectorIndexMethod::IvfFlat { lists } => lists as f64 + base.tuples / lists as f64,
@@ -65,7 +65,7 @@ impl LevelPlanner<'_, '_> {
         let cost = self.index_scan_cost(base, index, &cost, filter, (false, 1.0))?;
         Ok(Some(Path {
             kind: PathKind::IndexScan {
-                range,
+                rt_index,
                 index: index.clone(),
                 conditions: Vec::new(),
                 filter: filter.to_vec(),
@@ -75,7 +75,7 @@ impl LevelPlanner<'_, '_> {
                 distance_order: Some(Box::new(order)),
                 unneeded_columns: Vec::new(),
             },
-            relids: RelSet::single(range),
+            relids: RelSet::single(rt_index),
             required_outer: base.lateral_relids.clone(),
             rows: base.rows,
             startup_cost: cost.startup,

@@ -120,7 +120,7 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(Rc::new(Path {
             kind: PathKind::Sort {
-                sub: sub.clone(),
+                input: sub.clone(),
                 keys: self.sort_items(order, &sub.relids)?,
                 presorted_key_count: 0,
             },
@@ -176,7 +176,7 @@ impl LevelPlanner<'_, '_> {
         let group = cost::sort_cost(settings, UNEVEN_GROUP_SIZE_FACTOR * rows / groups, sub.width, limit);
         let startup = sub.startup_cost + (sub.total_cost - sub.startup_cost) / groups + group.startup;
         let total = sub.total_cost + groups * group.total + settings.cpu_tuple_cost * (rows + 2.0 * groups);
-        let kind = |sub| PathKind::Sort { sub, keys, presorted_key_count };
+        let kind = |input| PathKind::Sort { input, keys, presorted_key_count };
         Ok(Some(super::upper::wrap_path(sub, startup, total, sub.rows, order.to_vec(), kind)))
     }
 

@@ -14,7 +14,7 @@ const MAX_OUTER_SETS: usize = 10;
 
 impl LevelPlanner<'_, '_> {
     /// Returns the sets of other relations that a single join condition or equivalence class joins to this relation.
-    pub(crate) fn outer_sets(&self, range: usize) -> Vec<RelSet> {
+    pub(crate) fn joined_rel_sets(&self, range: usize) -> Vec<RelSet> {
         let own = RelSet::single(range);
         let clauses = self.base_rels[&range].join_clauses.iter();
         let usable =

@@ -150,7 +150,7 @@ impl LevelPlanner<'_, '_> {
         if !lateral.is_empty() {
             return vec![lateral.clone()];
         }
-        let mut singles = self.outer_sets(range);
+        let mut singles = self.joined_rel_sets(range);
         singles.sort_by(|a, b| self.loop_count(a).total_cmp(&self.loop_count(b)));
         singles.truncate(MAX_OUTER_CANDIDATES);
         let mut drivers = super::parameterization::with_pairwise_unions(&singles);
@@ -186,7 +186,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Checks again whether the pushed join conditions can fail, now that pull-up has replaced their columns by
     /// expressions.
-    pub(super) fn check_pushed_join_conditions(&mut self) -> PgResult<()> {
+    pub(super) fn recheck_pushed_conditions_for_errors(&mut self) -> PgResult<()> {
         for at in 0..self.builder.replanned_subqueries.len() {
             for clause in
                 self.base_rels.values().flat_map(|base| base.restrictions.iter().chain(&base.join_clauses))

@@ -1,6 +1,6 @@
 //! Uses the predicate of a partial index to simplify the conditions of its scans.
 
-use super::index_paths::map_to_range;
+use super::index_paths::rebind_index_expr;
 use crate::builder::Builder;
 use crate::metadata::IndexInfo;
 use crate::planner::conditions::clause::{Clause, split_conjuncts};
@@ -72,7 +72,8 @@ pub(crate) fn unimplied_predicate_parts(
     index: &IndexInfo,
     conditions: &[IndexClause],
 ) -> PgResult<Vec<Expr>> {
-    let Some(mut predicate) = index.predicate.as_ref().map(|predicate| map_to_range(predicate, range)) else {
+    let Some(mut predicate) = index.predicate.as_ref().map(|predicate| rebind_index_expr(predicate, range))
+    else {
         return Ok(Vec::new());
     };
     builder.fold_condition(&mut predicate)?;

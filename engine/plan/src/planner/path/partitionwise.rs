@@ -7,7 +7,7 @@
 mod grouping;
 mod join;
 
-use super::index_paths::map_to_range;
+use super::index_paths::rebind_index_expr;
 use crate::builder::Builder;
 use crate::metadata::{MemberTable, PartitionInfo};
 use crate::partition::PartitionStrategy;
@@ -37,7 +37,7 @@ pub(crate) struct PartitionedRel {
 /// The key determines which part a row is in, unless an outer join has null-extended the item in that row.
 #[derive(Clone)]
 struct ItemPartitionKey {
-    range: usize,
+    rt_index: usize,
     info: Arc<PartitionInfo>,
     /// The partition key's columns, as expressions over the FROM item.
     exprs: Vec<Expr>,
@@ -90,8 +90,8 @@ impl LevelPlanner<'_, '_> {
 
     /// Returns a FROM item's partition key, but only if equal keys are certain to be in the same partition. Equality is
     /// that of the key's operator families.
-    fn partition_key(&self, range: usize) -> PgResult<Option<ItemPartitionKey>> {
-        let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[range].kind else {
+    fn partition_key(&self, rt_index: usize) -> PgResult<Option<ItemPartitionKey>> {
+        let RangeKind::Relation { relid, relkind: 'p', desc } = &self.builder.ranges[rt_index].kind else {
             return Ok(None);
         };
         let ctx = self.builder.ctx;
@@ -99,21 +99,21 @@ impl LevelPlanner<'_, '_> {
         for column in &info.key.columns {
             let mut expr = column.expr.clone();
             crate::planner::map_columns_by_name(&mut expr, &info.desc, desc);
-            let mut expr = map_to_range(&expr, range);
+            let mut expr = rebind_index_expr(&expr, rt_index);
             self.builder.fold(&mut expr)?;
             // Bounds are compared in the type's own order.
             let has_its_order = info.key.strategy == PartitionStrategy::Hash
                 || is_built_in(column.family)
                 || column.family == ctx.catalog.default_btree_family(column.type_oid)?;
             // A key such as `coalesce(a, 0)` is not NULL in a null-extended row, which may be in any part.
-            let outlives_row = self.nullable_rels.contains(range)
-                && !inspect::yields_null(&expr, &|leaf| matches!(leaf, Expr::Var(_)));
-            if !has_its_order || outlives_row || !column.determines_partition(ctx.env)? {
+            let outlives_row = self.nullable_rels.contains(rt_index)
+                && !inspect::is_null_on_null_input(&expr, &|leaf| matches!(leaf, Expr::Var(_)));
+            if !has_its_order || outlives_row || !column.can_infer_partition(ctx.env)? {
                 return Ok(None);
             }
             exprs.push(strip_relabel(&expr).clone());
         }
-        Ok(Some(ItemPartitionKey { range, info, exprs, part_by_partition: Vec::new() }))
+        Ok(Some(ItemPartitionKey { rt_index, info, exprs, part_by_partition: Vec::new() }))
     }
 
     fn rel_for_member_tables(&mut self, item: usize, members: &[usize]) -> PgResult<JoinRel> {
@@ -128,7 +128,7 @@ impl LevelPlanner<'_, '_> {
     /// Returns the Append paths over all these parts of a partitionwise relation. A Merge Append is not possible. It
     /// would alternate between the parts, which share their value slots, and a join or grouping needs its input slots
     /// to stay unchanged between rows.
-    fn append_parts(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
+    fn append_paths_over_parts(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
         let appended = |children: Vec<Rc<Path>>| {
             let (relids, width) = (children[0].relids.clone(), children[0].width);
             let items = relids.intersection(&self.from_rels);

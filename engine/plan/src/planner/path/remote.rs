@@ -77,7 +77,7 @@ impl RemotePath {
     /// Whether a join, grouping, sort or limit may be added to the remote query. That requires the query to have no
     /// locally tested conditions and no row security conditions. The remote server has no security barrier, and might
     /// reorder conditions.
-    pub(crate) fn is_extensible(&self) -> bool {
+    pub(crate) fn can_push_more_down(&self) -> bool {
         self.filter.is_empty()
             && self.local_having.is_empty()
             && self.pushed_clauses.iter().all(|clause| clause.security_level.is_none())
@@ -115,7 +115,7 @@ impl LevelPlanner<'_, '_> {
         (base.rows, base.tuples) = (whole.rows, base.tuples.max(whole.rows));
         let mut paths = Vec::new();
         self.add_remote_path(&mut paths, whole)?;
-        for outer in if is_parameterized { self.outer_sets(range) } else { Vec::new() } {
+        for outer in if is_parameterized { self.joined_rel_sets(range) } else { Vec::new() } {
             let all = [clauses, &self.parameterized_clauses(range, &outer)?[..]].concat();
             self.add_path(&mut paths, self.remote_scan_path(range, &all, &outer)?);
         }
@@ -183,7 +183,7 @@ impl LevelPlanner<'_, '_> {
     fn remote_query_for_rel(&self, relids: &RelSet) -> Option<(&Rc<Path>, &RemotePath)> {
         let path = self.remote_rels.get(relids)?;
         let PathKind::Remote(remote) = &path.kind else { return None };
-        (remote.is_extensible() && path.required_outer.is_empty()).then_some((path, &**remote))
+        (remote.can_push_more_down() && path.required_outer.is_empty()).then_some((path, &**remote))
     }
 }
 
@@ -202,7 +202,7 @@ impl Builder<'_> {
     fn unfiltered_remote_scan(&self, range: usize) -> PgResult<RemotePath> {
         let first_table = self.remote_tables[&range].clone();
         let item = self.ranges[range].parent.unwrap_or(range);
-        let permission = self.permissions.iter().find(|permission| permission.range == item);
+        let permission = self.permissions.iter().find(|permission| permission.rt_index == item);
         Ok(RemotePath {
             source: ForeignSource::Table(range),
             tables: RelSet::single(range),

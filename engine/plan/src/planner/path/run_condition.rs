@@ -10,10 +10,10 @@ use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
-const ROW_NUMBER: Oid = 3100;
-const RANK: Oid = 3101;
+const ROW_NUMBER_OID: Oid = 3100;
+const RANK_OID: Oid = 3101;
 const DENSE_RANK: Oid = 3102;
-const RANK_FUNCTIONS: [Oid; 3] = [ROW_NUMBER, RANK, DENSE_RANK];
+const RANK_FUNCTIONS: [Oid; 3] = [ROW_NUMBER_OID, RANK_OID, DENSE_RANK];
 /// The OIDs of `percent_rank`, `cume_dist` and `ntile`, which need the size of the partition.
 const DISTRIBUTION_FUNCTIONS: [Oid; 3] = [3103, 3104, 3105];
 /// The OIDs of `count(*)` and `count("any")`.
@@ -79,15 +79,15 @@ pub(crate) struct RankLimit {
 
 impl RankLimit {
     /// The fraction of the rows that is assumed to be needed if the bound is a parameter.
-    pub(crate) const DEFAULT_FRACTION: f64 = 0.1;
+    pub(crate) const DEFAULT_ROW_FRACTION: f64 = 0.1;
 
     /// Returns the fraction of `rows` that is read before the rank limit is reached. `groups` is the number of peer
     /// groups among them.
     pub(crate) fn fraction_of_rows_read(self, rows: f64, groups: f64) -> f64 {
         let share = match (self.max_rank, self.function) {
-            (None, _) => Self::DEFAULT_FRACTION,
+            (None, _) => Self::DEFAULT_ROW_FRACTION,
             (Some(rank), DENSE_RANK) => rank / groups,
-            (Some(rank), RANK) => rank / rows + 1.0 / groups,
+            (Some(rank), RANK_OID) => rank / rows + 1.0 / groups,
             (Some(rank), _) => rank / rows,
         };
         share.min(1.0)

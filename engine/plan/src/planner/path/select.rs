@@ -76,9 +76,9 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             }
         }
         let items = self.deconstruct_join_tree(tree)?;
-        self.check_pushed_join_conditions()?;
+        self.recheck_pushed_conditions_for_errors()?;
         self.query_order = self.compute_query_order()?;
-        self.add_outer_join_keys()?;
+        self.add_outer_join_merge_classes()?;
         self.min_max_aggs = self.find_min_max_aggs()?;
         for range in self.from_rels.clone().iter() {
             self.examine_base_rel(range)?;
@@ -88,7 +88,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             self.constant_quals.push(crate::planner::prep::fold::bool_const(false));
         }
         self.min_max_scans = self.plan_min_max_scans()?;
-        self.check_parameterized_limit(&paths);
+        self.note_if_limit_is_parameter(&paths);
         if self.constant_quals.is_empty() || self.from_rels.is_empty() {
             return Ok(paths);
         }
@@ -140,8 +140,10 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             Some(_) => None,
         };
         if let Some(limit) = rank_limit(&self.query) {
-            self.tuple_fraction =
-                combine_fractions(self.tuple_fraction, limit.max_rank.unwrap_or(RankLimit::DEFAULT_FRACTION));
+            self.tuple_fraction = combine_fractions(
+                self.tuple_fraction,
+                limit.max_rank.unwrap_or(RankLimit::DEFAULT_ROW_FRACTION),
+            );
         }
         let query = &self.query;
         if query.limit_count.is_none() && query.limit_offset.is_none() {
@@ -167,7 +169,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         let targets = self.query.target_list.clone();
         let query = &self.query;
         let keys = if query.has_aggs || !query.group_by.is_empty() {
-            super::grouping_sets::input_order(query)?
+            super::grouping_sets::grouping_input_order(query)?
         } else if let Some(window) = query.windows.first() {
             window.partition_by.iter().chain(&window.order_by).copied().collect()
         } else {
@@ -197,7 +199,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             .values()
             .filter(|base| matches!(base.kind, crate::planner::level::BaseKind::InheritanceTree { .. }));
         let level = Level {
-            inheritance_restrictions: trees.map(|base| (base.range, base.restrictions.clone())).collect(),
+            inheritance_restrictions: trees.map(|base| (base.rt_index, base.restrictions.clone())).collect(),
             rtable: query.rtable,
             targets: query.target_list,
             returning: query.returning,
@@ -225,14 +227,14 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         }
         remove_useless_joins(self.builder, &self.query, &mut tree)?;
         self.local_ranges = tree.relids();
-        self.narrow_used_columns(&mut tree);
+        self.prune_referenced_columns(&mut tree);
         Ok((tree, placeholder_rels))
     }
 
     /// Recomputes the referenced columns of tables and UNION ALL subqueries after unused subquery outputs were dropped.
     /// A column that only those outputs read is removed. An index may then cover the remaining columns.
-    fn narrow_used_columns(&mut self, tree: &mut JoinTree) {
-        let Builder { ranges, referenced_columns, local_range_indexes, narrowed_unions, .. } =
+    fn prune_referenced_columns(&mut self, tree: &mut JoinTree) {
+        let Builder { ranges, referenced_columns, local_range_indexes, unions_with_pruned_columns, .. } =
             &mut *self.builder;
         if self.query.command != CommandType::Select
             || !ranges.iter().any(|range| matches!(range.kind, RangeKind::Subquery))
@@ -247,11 +249,11 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             }
             narrowed.insert(range);
             // An earlier plan of this level may still be chosen, and it then needs the union's earlier list of columns.
-            if !narrowed_unions.contains(range) {
+            if !unions_with_pruned_columns.contains(range) {
                 referenced_columns.entry(range).or_default().retain(|attno| *attno <= 0);
             }
             if is_union {
-                narrowed_unions.insert(range);
+                unions_with_pruned_columns.insert(range);
             }
         }
         let mut note = |node: &Expr, _| {
@@ -283,16 +285,16 @@ pub(crate) fn sort_limit(query: &Query) -> f64 {
 
 /// Adds a one-time filter on top of a path, for conditions that are tested only once instead of for each row
 /// (PostgreSQL's gating Result node).
-pub(super) fn gating_path(sub: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> {
+pub(super) fn gating_path(input: Rc<Path>, conditions: Vec<Expr>, cost: f64) -> Rc<Path> {
     Rc::new(Path {
-        relids: sub.relids.clone(),
-        required_outer: sub.required_outer.clone(),
-        rows: sub.rows,
-        startup_cost: sub.startup_cost + cost,
-        total_cost: sub.total_cost + cost,
-        width: sub.width,
-        order: sub.order.clone(),
-        kind: PathKind::OneTimeFilter { sub, conditions },
+        relids: input.relids.clone(),
+        required_outer: input.required_outer.clone(),
+        rows: input.rows,
+        startup_cost: input.startup_cost + cost,
+        total_cost: input.total_cost + cost,
+        width: input.width,
+        order: input.order.clone(),
+        kind: PathKind::OneTimeFilter { input, conditions },
     })
 }
 

@@ -81,7 +81,7 @@ impl LevelPlanner<'_, '_> {
         let keys = self.computable_keys(&order, result)?;
         let demand = RequestedOutput {
             tuple_fraction: self.tuple_fraction,
-            range: result,
+            rt_index: result,
             order: keys,
             is_union_branch: true,
         };
@@ -119,32 +119,32 @@ impl LevelPlanner<'_, '_> {
 
     fn leaf_paths(
         &mut self,
-        range: usize,
+        rt_index: usize,
         result_range: usize,
         demand: &RequestedOutput,
     ) -> PgResult<Vec<Rc<Path>>> {
-        let local = self.builder.local_range_indexes[range];
+        let local = self.builder.local_range_indexes[rt_index];
         let RteKind::Subquery(query) = &mut self.query.rtable[local].kind else {
             return Err(PgError::internal("a leaf of a set operation is a subquery"));
         };
         let query = std::mem::replace(&mut **query, super::base::empty_query());
         let PlannedLevel { level, paths } = self.builder.plan_level_with_request(query, demand)?;
         let mut leaves = Vec::with_capacity(paths.len());
-        for sub in paths {
+        for input in paths {
             let order = if demand.order.is_empty() {
                 Vec::new()
             } else {
-                self.convert_subquery_order(result_range, &level, &sub.order)?
+                self.convert_subquery_order(result_range, &level, &input.order)?
             };
             leaves.push(Rc::new(Path {
                 relids: RelSet::single(result_range),
                 required_outer: RelSet::new(),
-                rows: sub.rows,
-                startup_cost: sub.startup_cost,
-                total_cost: sub.total_cost,
-                width: sub.width,
+                rows: input.rows,
+                startup_cost: input.startup_cost,
+                total_cost: input.total_cost,
+                width: input.width,
                 order,
-                kind: PathKind::SetOpLeaf { level: level.clone(), sub, range, result_range },
+                kind: PathKind::SetOpLeaf { level: level.clone(), input, rt_index, result_range },
             }));
         }
         Ok(leaves)
@@ -203,7 +203,7 @@ impl LevelPlanner<'_, '_> {
                 total_cost: cost.total,
                 width: sub.width,
                 order: Vec::new(),
-                kind: PathKind::Distinct { sub: sub.clone(), keys: to_sort_items(&keys) },
+                kind: PathKind::Distinct { input: sub.clone(), keys: to_sort_items(&keys) },
             }));
         }
         if let Some(order) = order {
@@ -218,7 +218,7 @@ impl LevelPlanner<'_, '_> {
                 total_cost,
                 width: sub.width,
                 order,
-                kind: PathKind::Unique { sub: sorted, keys: unique_keys },
+                kind: PathKind::Unique { input: sorted, keys: unique_keys },
             }));
         }
         path::cheapest_total(&candidates).cloned().ok_or_else(|| cannot_implement_error("UNION"))
@@ -237,9 +237,9 @@ impl LevelPlanner<'_, '_> {
         let flag_expr = Expr::Const { value: Datum::Int4(0), ty: flag_type };
         let flag_range = self.new_computed_range(vec![flag_expr])?;
         let (left_rows, right_rows) = (left.rows, right.rows);
-        let mark = |sub: Rc<Path>, value: i32| {
-            super::upper::wrap_path(&sub, sub.startup_cost, sub.total_cost, sub.rows, Vec::new(), |sub| {
-                PathKind::SetOpFlag { sub, range: flag_range, value }
+        let mark = |sub: Rc<Path>, flag_value: i32| {
+            super::upper::wrap_path(&sub, sub.startup_cost, sub.total_cost, sub.rows, Vec::new(), |input| {
+                PathKind::SetOpFlag { input, rt_index: flag_range, flag_value }
             })
         };
         // For INTERSECT the smaller input goes first, so that only its groups are stored.
@@ -259,7 +259,7 @@ impl LevelPlanner<'_, '_> {
                 let startup = if hashed { sub.total_cost + per_row } else { sub.startup_cost };
                 let total = sub.total_cost + per_row;
                 super::upper::wrap_path(&sub, startup, total, clamp_rows(groups), order, |sub| {
-                    PathKind::SetOp { sub, op, all, hashed, keys, flag_range }
+                    PathKind::SetOp { input: sub, op, all, hashed, keys, flag_range }
                 })
             };
         let mut candidates = Vec::new();
@@ -276,7 +276,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Plans the UNION of a recursive WITH query.
-    pub(crate) fn plan_recursive_union(&mut self, cte: usize) -> PgResult<PlannedLevel> {
+    pub(crate) fn plan_recursive_union(&mut self, cte_index: usize) -> PgResult<PlannedLevel> {
         self.builder.fold_query(&mut self.query)?;
         let Some(SetOperation::Node { op: SetOp::Union, all, left, right, keys, columns }) =
             self.query.set_operation.take()
@@ -286,8 +286,8 @@ impl LevelPlanner<'_, '_> {
         let tree_result = leftmost_leaf(&left);
         self.local_ranges.insert(tree_result);
         let non_recursive_term = self.set_operation_path(&left, tree_result)?;
-        self.builder.ctes[cte].rows = non_recursive_term.rows;
-        self.builder.ctes[cte].width = non_recursive_term.width;
+        self.builder.ctes[cte_index].rows = non_recursive_term.rows;
+        self.builder.ctes[cte_index].width = non_recursive_term.width;
         let recursive_term = self.set_operation_path(&right, tree_result)?;
         let distinct_keys = if all {
             None
@@ -314,7 +314,7 @@ impl LevelPlanner<'_, '_> {
             kind: PathKind::RecursiveUnion {
                 non_recursive_term,
                 recursive_term,
-                cte,
+                cte_index,
                 result_range: tree_result,
                 column_count: columns.len(),
                 distinct_keys,
@@ -354,23 +354,23 @@ fn are_setop_keys_hashable(builder: &Builder<'_>, keys: &[(SortGroup, Expr)]) ->
 impl Builder<'_> {
     pub(crate) fn create_set_operation(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
-            PathKind::SetOpLeaf { level, sub, range, result_range } => {
-                let child = self.create_plan(level, sub)?;
+            PathKind::SetOpLeaf { level, input, rt_index, result_range } => {
+                let child = self.create_plan(level, input)?;
                 self.project_leaf_columns(child, level, *result_range)?;
-                let kind = ProjectionKind::SetOpBranch { range: *range, result: *result_range };
+                let kind = ProjectionKind::SetOpBranch { range: *rt_index, result: *result_range };
                 self.describe_last_projection(child, kind, junk_targets(&level.targets));
                 Ok(child)
             }
-            PathKind::SetOpFlag { sub, range, value } => {
+            PathKind::SetOpFlag { input: sub, rt_index: range, flag_value } => {
                 let child = self.create_plan(level, sub)?;
                 let slot = self.column_slot(*range, 1);
                 let ty = self.ranges[*range].column_types[0];
-                let flag = Expr::Const { value: Datum::Int4(*value), ty };
+                let flag = Expr::Const { value: Datum::Int4(*flag_value), ty };
                 self.add_output_projection(child, vec![(flag, slot)])?;
                 self.describe_last_projection(child, ProjectionKind::Computed(*range), Vec::new());
                 Ok(child)
             }
-            PathKind::SetOp { sub, op, all, hashed, keys, flag_range } => {
+            PathKind::SetOp { input: sub, op, all, hashed, keys, flag_range } => {
                 let child = self.create_plan(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
                 let side_flag = self.column_slot(*flag_range, 1);
@@ -386,7 +386,7 @@ impl Builder<'_> {
             PathKind::RecursiveUnion {
                 non_recursive_term: start,
                 recursive_term: step,
-                cte,
+                cte_index,
                 result_range: result,
                 column_count,
                 distinct_keys,
@@ -399,11 +399,11 @@ impl Builder<'_> {
                     .as_ref()
                     .map(|keys| self.group_keys(non_recursive_term, keys))
                     .transpose()?;
-                let work_table_slot = self.work_table_slot(*cte);
+                let work_table_slot = self.work_table_slot(*cte_index);
                 Ok(self.add_node(NodeKind::RecursiveUnion(RecursiveUnion {
                     non_recursive_term,
                     recursive_term,
-                    cte: *cte,
+                    cte_index: *cte_index,
                     work_table_slot,
                     columns,
                     distinct_keys: distinct,

@@ -1,6 +1,6 @@
 //! Estimates which conditions bound a B-tree scan, and how many searches it makes, including for skip scans.
 
-use super::index_paths::map_to_range;
+use super::index_paths::rebind_index_expr;
 use crate::builder::column_var;
 use crate::metadata::{IndexColumn, IndexInfo};
 use crate::planner::estimate::cost::estimate_array_length;
@@ -17,7 +17,7 @@ const MIN_SKIPPED_SELECTIVITY: f64 = 0.005;
 
 /// The estimated number of index searches per leaf page in a skip scan. It is below 1 because the scan steps to the
 /// next leaf instead of searching when the next value is close.
-const SEARCHES_PER_PAGE: f64 = 1.0 / 3.0;
+const SEARCHES_PER_LEAF_PAGE: f64 = 1.0 / 3.0;
 
 /// Whether a B-tree scan skips through the values of an array condition instead of searching for each. It skips if
 /// there are too many combinations of these values with those of the preceding index columns. `prefixes` is the number
@@ -55,9 +55,8 @@ impl LevelPlanner<'_, '_> {
                     IndexClauseTest::AnyOf { array, .. } => {
                         let values = estimate_array_length(array).max(1.0);
                         searches = match skips_through_array(searches as usize, values as usize) {
-                            true => {
-                                (searches * values).min(searches + f64::from(index.pages) * SEARCHES_PER_PAGE)
-                            }
+                            true => (searches * values)
+                                .min(searches + f64::from(index.pages) * SEARCHES_PER_LEAF_PAGE),
                             false => searches * values,
                         };
                         true
@@ -93,7 +92,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         let (distinct, statistics) = self.distinct_values(&match &column.expr {
-            Some(expr) => map_to_range(expr, range),
+            Some(expr) => rebind_index_expr(expr, range),
             None => column_var(
                 range,
                 column.attno,

@@ -21,7 +21,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use std::rc::Rc;
 
-const LATERAL_HINT: &str = "You might be able to move the set-returning function into a LATERAL FROM item.";
+const LATERAL_SRF_HINT: &str =
+    "You might be able to move the set-returning function into a LATERAL FROM item.";
 
 impl LevelPlanner<'_, '_> {
     /// Plans all steps from grouping to LIMIT on top of the joined rows.
@@ -64,7 +65,9 @@ impl LevelPlanner<'_, '_> {
                 .map(|sub| {
                     let (startup, total) = (sub.startup_cost, sub.total_cost + tuple * sub.rows);
                     // A row may have newer values after a lock wait, so the sort order is no longer guaranteed.
-                    wrap_path(&sub, startup, total, sub.rows, Vec::new(), |sub| PathKind::LockRows { sub })
+                    wrap_path(&sub, startup, total, sub.rows, Vec::new(), |input| PathKind::LockRows {
+                        input,
+                    })
                 })
                 .collect();
         }
@@ -136,24 +139,24 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Returns the paths with the values of a computed range-table entry added to their rows.
-    pub(crate) fn add_projection(&self, paths: Vec<Rc<Path>>, range: usize) -> PgResult<Vec<Rc<Path>>> {
-        let crate::range::RangeKind::Computed(values) = &self.builder.ranges[range].kind else {
+    pub(crate) fn add_projection(&self, paths: Vec<Rc<Path>>, rt_index: usize) -> PgResult<Vec<Rc<Path>>> {
+        let crate::range::RangeKind::Computed(values) = &self.builder.ranges[rt_index].kind else {
             return Err(PgError::internal("a projection computes a computed range"));
         };
         let cost = exprs_cost(self.builder, values)?;
         let width: i32 = values.iter().map(|value| cost::type_width(value.ty())).sum();
         let paths = paths
             .into_iter()
-            .map(|sub| {
+            .map(|input| {
                 Rc::new(Path {
-                    relids: sub.relids.union(&RelSet::single(range)),
-                    required_outer: sub.required_outer.clone(),
-                    rows: sub.rows,
-                    startup_cost: sub.startup_cost + cost.startup,
-                    total_cost: sub.total_cost + cost.startup + cost.total * sub.rows,
-                    width: sub.width + width,
-                    order: sub.order.clone(),
-                    kind: PathKind::Compute { sub, range },
+                    relids: input.relids.union(&RelSet::single(rt_index)),
+                    required_outer: input.required_outer.clone(),
+                    rows: input.rows,
+                    startup_cost: input.startup_cost + cost.startup,
+                    total_cost: input.total_cost + cost.startup + cost.total * input.rows,
+                    width: input.width + width,
+                    order: input.order.clone(),
+                    kind: PathKind::Compute { input, rt_index },
                 })
             })
             .collect();
@@ -187,7 +190,7 @@ impl LevelPlanner<'_, '_> {
         }
         let Some(Expr::Call(call)) = calls.first() else { return Ok(paths) };
         let message = "window function calls cannot contain set-returning function calls";
-        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(LATERAL_HINT).at(call.position))
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(LATERAL_SRF_HINT).at(call.position))
     }
 
     /// Expands the set-returning calls of some targets.
@@ -216,33 +219,33 @@ impl LevelPlanner<'_, '_> {
                 "an expression equals itself"
             );
             let cost = exprs_cost(self.builder, &calls)?;
-            let range = self.new_computed_range(calls.clone())?;
+            let rt_index = self.new_computed_range(calls.clone())?;
             for (at, index) in own {
-                self.query.target_list[at].expr = self.builder.computed_var(range, index);
+                self.query.target_list[at].expr = self.builder.computed_var(rt_index, index);
             }
             for at in 0..self.query.target_list.len() {
                 let mut expr = self.query.target_list[at].expr.clone();
-                replace_computed_values(self.builder, &mut expr, &calls, range);
+                replace_computed_values(self.builder, &mut expr, &calls, rt_index);
                 self.query.target_list[at].expr = expr;
             }
             let tuple = self.builder.ctx.settings.cpu_tuple_cost;
             paths = paths
                 .into_iter()
-                .map(|sub| {
-                    let total_rows = sub.rows * rows;
-                    let total_cost = sub.total_cost
+                .map(|input| {
+                    let total_rows = input.rows * rows;
+                    let total_cost = input.total_cost
                         + cost.startup
-                        + (cost.total + tuple) * sub.rows
-                        + (total_rows - sub.rows) * tuple / 2.0;
+                        + (cost.total + tuple) * input.rows
+                        + (total_rows - input.rows) * tuple / 2.0;
                     Rc::new(Path {
-                        relids: sub.relids.union(&RelSet::single(range)),
-                        required_outer: sub.required_outer.clone(),
+                        relids: input.relids.union(&RelSet::single(rt_index)),
+                        required_outer: input.required_outer.clone(),
                         rows: total_rows,
-                        startup_cost: sub.startup_cost + cost.startup,
+                        startup_cost: input.startup_cost + cost.startup,
                         total_cost,
-                        width: sub.width,
-                        order: sub.order.clone(),
-                        kind: PathKind::ProjectSet { sub, range },
+                        width: input.width,
+                        order: input.order.clone(),
+                        kind: PathKind::ProjectSet { input, rt_index },
                     })
                 })
                 .collect();
@@ -303,7 +306,7 @@ impl LevelPlanner<'_, '_> {
             total_cost: sub.total_cost + operator * sub.rows * order.len() as f64,
             width: sub.width,
             order: sub.order.clone(),
-            kind: PathKind::Unique { sub: sub.clone(), keys },
+            kind: PathKind::Unique { input: sub.clone(), keys },
         })
     }
 
@@ -354,8 +357,8 @@ impl LevelPlanner<'_, '_> {
         };
         let with_ties = self.query.with_ties;
         let order = sub.order.clone();
-        Ok(wrap_path(&sub, startup, total, left, order, |sub| PathKind::Limit {
-            sub,
+        Ok(wrap_path(&sub, startup, total, left, order, |input| PathKind::Limit {
+            input,
             offset,
             count,
             tie_keys,
@@ -442,7 +445,8 @@ pub(crate) fn first_row_cost(path: &Path) -> f64 {
 pub(crate) fn first_row_path(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
     let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
     let count = Some(Expr::Const { value: Datum::Int8(1), ty });
-    let limit = |sub| PathKind::Limit { sub, offset: None, count, tie_keys: Vec::new(), with_ties: false };
+    let limit =
+        |input| PathKind::Limit { input, offset: None, count, tie_keys: Vec::new(), with_ties: false };
     wrap_path(path, path.startup_cost, first_row_cost(path), 1.0, order, limit)
 }
 
@@ -483,7 +487,7 @@ fn reject_conditional_srfs(expr: &Expr) -> PgResult<()> {
             code::FEATURE_NOT_SUPPORTED,
             format!("set-returning functions are not allowed in {what}"),
         )
-        .hint(LATERAL_HINT)
+        .hint(LATERAL_SRF_HINT)
         .at(position)),
     }
 }

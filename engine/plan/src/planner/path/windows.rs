@@ -74,10 +74,10 @@ impl LevelPlanner<'_, '_> {
         let by: Vec<Expr> = partition.iter().map(|key| key.expr.clone()).collect();
         let estimated_partitions = self.estimate_groups(&by, paths.first().map_or(1.0, |path| path.rows))?;
         let share = self.input_fraction_read(&paths, &ordering)?;
-        let range = self.new_computed_range(outputs.clone())?;
+        let output_rt_index = self.new_computed_range(outputs.clone())?;
         for at in 0..self.query.target_list.len() {
             let mut expr = self.query.target_list[at].expr.clone();
-            replace_computed_values(self.builder, &mut expr, &outputs, range);
+            replace_computed_values(self.builder, &mut expr, &outputs, output_rt_index);
             self.query.target_list[at].expr = expr;
         }
         let is_top = active.last() == Some(&window);
@@ -86,7 +86,7 @@ impl LevelPlanner<'_, '_> {
         let run_conditions = run_conditions(&self.query, window);
         let spec = Rc::new(WindowSpec {
             name: self.window_name(window, active),
-            range,
+            output_rt_index,
             is_top,
             lower_run_conditions,
             run_conditions,
@@ -212,13 +212,13 @@ fn window_path(builder: &Builder<'_>, sub: &Rc<Path>, spec: &Rc<WindowSpec>, sha
     per_row += settings.cpu_tuple_cost;
     let width: i32 = spec.calls.iter().map(|call| cost::type_width(call.ty)).sum();
     Ok(Path {
-        relids: sub.relids.union(&RelSet::single(spec.range)),
+        relids: sub.relids.union(&RelSet::single(spec.output_rt_index)),
         required_outer: sub.required_outer.clone(),
         rows: cost::clamp_rows(sub.rows * share).min(sub.rows),
         startup_cost: sub.startup_cost,
         total_cost: sub.startup_cost + (sub.total_cost - sub.startup_cost + per_row * sub.rows) * share,
         width: sub.width + width,
         order: sub.order.clone(),
-        kind: PathKind::Window { sub: sub.clone(), spec: spec.clone() },
+        kind: PathKind::Window { input: sub.clone(), spec: spec.clone() },
     })
 }

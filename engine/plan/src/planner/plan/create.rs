@@ -31,10 +31,10 @@ impl Builder<'_> {
     /// Creates the plan subtree for a path of a query level.
     pub(crate) fn create_plan(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         redoubt_functions::interrupts::check_periodically()?;
-        let rows_above = std::mem::replace(&mut self.expression_rows, path.rows);
+        let rows_above = std::mem::replace(&mut self.expression_eval_rows, path.rows);
         let id = self.create_node(level, path)?;
         self.set_presence_column(level, path, id);
-        self.expression_rows = rows_above.max(path.rows);
+        self.expression_eval_rows = rows_above.max(path.rows);
         // A projection is part of the node that it is computed on.
         if !matches!(path.kind, PathKind::Compute { .. }) {
             self.nodes[id.index()].estimate = Estimate {
@@ -53,8 +53,8 @@ impl Builder<'_> {
                 let one_time_filter = self.compile_filter(conditions)?;
                 Ok(self.add_node(NodeKind::Result { child: None, one_time_filter }))
             }
-            PathKind::OneTimeFilter { sub, conditions } => {
-                let child = Some(self.create_plan(level, sub)?);
+            PathKind::OneTimeFilter { input, conditions } => {
+                let child = Some(self.create_plan(level, input)?);
                 let once = self.compile_filter(conditions)?;
                 Ok(self.add_node(NodeKind::Result { child, one_time_filter: once }))
             }
@@ -66,7 +66,7 @@ impl Builder<'_> {
             | PathKind::Function { .. }
             | PathKind::Values { .. }
             | PathKind::Cte { .. } => {
-                self.check_chosen_scan(path);
+                self.note_if_parameter_sensitive(path);
                 self.create_scan(level, path)
             }
             PathKind::Remote(remote) => self.create_remote_scan(level, remote),
@@ -77,7 +77,7 @@ impl Builder<'_> {
                 let child = self.create_plan(level, sub)?;
                 Ok(self.add_node(NodeKind::Material(child)))
             }
-            PathKind::Memoize { sub, keys, first_row_only } => {
+            PathKind::Memoize { input: sub, keys, first_row_only } => {
                 let child = self.create_plan(level, sub)?;
                 let item = |expr: &Expr| SortItem {
                     expr: expr.clone(),
@@ -88,15 +88,17 @@ impl Builder<'_> {
                 let keys = self.group_keys(child, &keys.iter().map(item).collect::<Vec<_>>())?;
                 Ok(self.add_node(NodeKind::Memoize { child, keys, first_row_only: *first_row_only }))
             }
-            PathKind::Compute { sub, range } => self.create_compute(level, sub, *range),
-            PathKind::ProjectSet { sub, range } => self.create_project_set(level, sub, *range),
-            PathKind::Sort { sub, keys, presorted_key_count } => {
+            PathKind::Compute { input: sub, rt_index } => self.create_compute(level, sub, *rt_index),
+            PathKind::ProjectSet { input: sub, rt_index: range } => {
+                self.create_project_set(level, sub, *range)
+            }
+            PathKind::Sort { input: sub, keys, presorted_key_count } => {
                 let child = self.create_plan(level, sub)?;
                 let mut keys = self.sort_keys(child, keys)?;
                 keys[..*presorted_key_count].iter_mut().for_each(|key| key.presorted = true);
                 Ok(self.add_node(NodeKind::Sort { child, keys, bound: None }))
             }
-            PathKind::Unique { sub, keys } => {
+            PathKind::Unique { input: sub, keys } => {
                 let child = self.create_plan(level, sub)?;
                 let keys = self.group_keys(child, keys)?;
                 Ok(self.add_node(NodeKind::Unique { child, keys }))
@@ -105,8 +107,8 @@ impl Builder<'_> {
                 self.create_aggregate(level, path)
             }
             PathKind::MinMax { first_row_paths, spec } => self.create_min_max(level, first_row_paths, spec),
-            PathKind::Window { sub, spec } => self.create_window(level, sub, spec),
-            PathKind::Limit { sub, offset, count, tie_keys, with_ties } => {
+            PathKind::Window { input: sub, spec } => self.create_window(level, sub, spec),
+            PathKind::Limit { input: sub, offset, count, tie_keys, with_ties } => {
                 self.create_limit(level, sub, (offset, count), with_ties.then_some(tie_keys))
             }
             PathKind::Append { children, parent_range, enforced_clauses } => {
@@ -119,7 +121,7 @@ impl Builder<'_> {
             | PathKind::SetOpLeaf { .. }
             | PathKind::SetOpFlag { .. }
             | PathKind::RecursiveUnion { .. } => self.create_set_operation(level, path),
-            PathKind::LockRows { sub } => {
+            PathKind::LockRows { input: sub } => {
                 let child = self.create_plan(level, sub)?;
                 self.create_lock_rows(level, child)
             }
@@ -242,7 +244,7 @@ impl Builder<'_> {
                     type_oid: self.base_type(item.expr.ty().type_oid)?,
                     descending: item.descending,
                     nulls_first: item.nulls_first,
-                    less_function: self.non_default_less(item)?,
+                    less_function: self.non_default_less_function(item)?,
                     collator: self.sort_collator(&item.expr, item.operator)?,
                     expr: item.expr.clone(),
                     operator: item.operator,
@@ -252,7 +254,7 @@ impl Builder<'_> {
     }
 
     /// Returns the `<` function for a sort by an operator class other than the type's default.
-    fn non_default_less(
+    fn non_default_less_function(
         &mut self,
         item: &SortItem,
     ) -> PgResult<Option<(redoubt_functions::ScalarFn, CallSiteId)>> {
@@ -310,7 +312,7 @@ impl Builder<'_> {
         let is_secured = clauses.iter().any(|clause| clause.security_level.is_some());
         for clause in clauses {
             let cost = self.expr_cost(&clause.expr)?.total;
-            let turn = if is_secured { self.security_rank(clause, cost) } else { 0 };
+            let turn = if is_secured { self.security_filter_rank(clause, cost) } else { 0 };
             exprs.push(((turn, cost), clause.expr.clone()));
         }
         exprs.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));

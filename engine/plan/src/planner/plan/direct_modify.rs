@@ -8,7 +8,7 @@ use crate::node::{Estimate, NodeId, NodeKind};
 use crate::planner::inspect;
 use crate::planner::level::Level;
 use crate::planner::path::remote::RemotePath;
-use crate::planner::path::remote::deparse::{NotShippable, ShipResult, if_shippable, require};
+use crate::planner::path::remote::deparse::{NotShippable, ShippingResult, if_shippable, shippable_if};
 use crate::planner::path::remote::sql::Sql;
 use crate::planner::path::{Path, PathKind};
 use crate::planner::relset::RelSet;
@@ -36,12 +36,16 @@ impl Builder<'_> {
         let Some(sql) = if_shippable(self.deparse_direct_modify(level, remote, target))? else {
             return Ok(None);
         };
-        let range = target.range;
-        let indexes = if level.returning.is_empty() { Vec::new() } else { self.undropped_columns(range) };
+        let rt_index = target.range;
+        let indexes = if level.returning.is_empty() { Vec::new() } else { self.undropped_columns(rt_index) };
         let names =
-            Vec::from_iter(indexes.iter().map(|index| Sql::new(self.remote_column_name(range, *index))));
+            Vec::from_iter(indexes.iter().map(|index| Sql::new(self.remote_column_name(rt_index, *index))));
         let mut query = self.compile_remote_query(sql.append_list(" RETURNING ", &names, ", "))?;
-        let column = |index| RemoteColumn { range, index, slot: Some(target.new_row.plus(index)) };
+        let column = |column_index| RemoteColumn {
+            rt_index,
+            column_index,
+            slot: Some(target.new_row.plus(column_index)),
+        };
         query.columns = indexes.into_iter().map(column).collect();
         let mut scan = self.new_foreign_scan(remote.source.clone())?;
         (scan.table_columns, scan.remote_query) = (None, Some(query));
@@ -55,8 +59,13 @@ impl Builder<'_> {
         Ok(Some(id))
     }
 
-    fn deparse_direct_modify(&self, level: &Level, remote: &RemotePath, target: &ModifyTarget) -> ShipResult {
-        require(remote.is_extensible() && remote.tables.singleton() == Some(target.range))?;
+    fn deparse_direct_modify(
+        &self,
+        level: &Level,
+        remote: &RemotePath,
+        target: &ModifyTarget,
+    ) -> ShippingResult {
+        shippable_if(remote.can_push_more_down() && remote.tables.singleton() == Some(target.range))?;
         let rules = &target.write_info;
         let (words, event) = match self.modifying_command(target.range) {
             Some(CommandType::Delete) => ("DELETE FROM ", TriggerEvent::Delete),
@@ -67,7 +76,9 @@ impl Builder<'_> {
             }
             _ => return Err(NotShippable::Local),
         };
-        require(!rules.triggers.iter().any(|trigger| trigger.is_row_level() && trigger.fires_on(event)))?;
+        shippable_if(
+            !rules.triggers.iter().any(|trigger| trigger.is_row_level() && trigger.fires_on(event)),
+        )?;
         let deparser = remote.deparser(self, &level.local_ranges);
         let mut assignments = Vec::new();
         for entry in level.targets.iter().filter(|entry| entry.target_attno > 0) {

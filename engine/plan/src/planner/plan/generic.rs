@@ -35,7 +35,7 @@ impl LevelPlanner<'_, '_> {
         for path in paths {
             suitable.extend(self.is_safe_for_generic_plan(range, path)?.then(|| path.clone()));
         }
-        self.builder.generic_safe_scans.entry(range).or_default().extend(suitable);
+        self.builder.parameter_insensitive_scans.entry(range).or_default().extend(suitable);
         Ok(())
     }
 
@@ -91,7 +91,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Marks the plan as sensitive to parameter values if it applies a LIMIT to many rows and the limit is a parameter.
     /// The planner can only guess such a limit, as a tenth of the rows.
-    pub(crate) fn check_parameterized_limit(&mut self, paths: &[Rc<Path>]) {
+    pub(crate) fn note_if_limit_is_parameter(&mut self, paths: &[Rc<Path>]) {
         let is_open = self.query.limit_count.iter().chain(&self.query.limit_offset).any(has_parameter)
             || rank_limit(&self.query).is_some_and(|limit| limit.max_rank.is_none());
         self.builder.is_parameter_sensitive |=
@@ -101,8 +101,8 @@ impl LevelPlanner<'_, '_> {
 
 impl Builder<'_> {
     /// Marks the plan as parameter-sensitive if a chosen scan does not perform well for all parameter values.
-    pub(crate) fn check_chosen_scan(&mut self, scan: &Path) {
-        let suitable = scan.relids.singleton().and_then(|range| self.generic_safe_scans.get(&range));
+    pub(crate) fn note_if_parameter_sensitive(&mut self, scan: &Path) {
+        let suitable = scan.relids.singleton().and_then(|range| self.parameter_insensitive_scans.get(&range));
         self.is_parameter_sensitive |=
             suitable.is_some_and(|paths| !paths.iter().any(|path| std::ptr::eq(&**path, scan)));
     }

@@ -32,7 +32,7 @@ impl Builder<'_> {
         }
         let mut written = link.query.clone();
         simplify_exists(&mut written);
-        let Some((query, tests)) = decorrelate(self, written.clone(), self.expression_rows)? else {
+        let Some((query, tests)) = decorrelate(self, written.clone(), self.expression_eval_rows)? else {
             return Ok(None);
         };
         let (correlated, uncorrelated) =
@@ -48,10 +48,10 @@ impl Builder<'_> {
         let memory_bytes = settings.work_mem_kb as f64 * 1024.0 * settings.hash_mem_multiplier;
         // Without an index, a call that finds no match reads all rows.
         let first_row = each.startup_cost + (each.total_cost - each.startup_cost) / each.rows.max(1.0);
-        let calls = (self.expression_rows * self.expression_loops).clamp(1.0, MAX_ASSUMED_CALLS);
+        let calls = (self.expression_eval_rows * self.node_loop_count).clamp(1.0, MAX_ASSUMED_CALLS);
         let pays = whole.total_cost >= all.total_cost
             || whole.total_cost > MAX_INDEX_LOOKUP_COST && first_row * calls >= all.total_cost;
-        let is_quadratic = first_row * self.expression_rows * self.expression_loops
+        let is_quadratic = first_row * self.expression_eval_rows * self.node_loop_count
             > ALWAYS_HASH_ABOVE_SCANS * all.total_cost
             && whole.total_cost >= all.total_cost;
         if !pays || !is_quadratic && all.rows * self.hashed_row_bytes(&query.target_list)? > memory_bytes {
@@ -74,10 +74,10 @@ impl Builder<'_> {
 
     /// Plans a query only for its costs, and restores the builder's state afterwards.
     pub(crate) fn plan_for_costing(&mut self, query: Query, fraction: f64) -> PgResult<Vec<Rc<Path>>> {
-        let (places, rows) = (self.range_positions(&query), self.expression_rows);
+        let (places, rows) = (self.range_positions(&query), self.expression_eval_rows);
         let planned = self.plan_level(query, fraction)?;
         self.restore_range_positions(&places);
-        self.expression_rows = rows;
+        self.expression_eval_rows = rows;
         Ok(planned.paths)
     }
 

@@ -28,7 +28,7 @@ struct SlotEffects {
     writes: SlotSet,
     called_subplans: Vec<SubPlanId>,
     /// For a node with a filter, the slots that it reads before its projection.
-    filter_reads: Option<SlotSet>,
+    reads_before_projection: Option<SlotSet>,
 }
 
 /// Fills in the live slots (needed by nodes above) and the external slots (supplied from outside) of every node and
@@ -331,7 +331,7 @@ impl LivenessPass<'_> {
         }
         self.add_node_kind_effects(&kind, &mut effect);
         self.add_filter_effects(&filter, &mut effect);
-        effect.filter_reads = filter.as_ref().map(|_| effect.reads.clone());
+        effect.reads_before_projection = filter.as_ref().map(|_| effect.reads.clone());
         self.add_program_effects(&project, &mut effect);
         let slot = &mut self.plan.nodes[node.index()];
         (slot.kind, slot.filter, slot.projection_program) = (kind, filter, project);
@@ -380,7 +380,7 @@ impl LivenessPass<'_> {
                 effect.writes.extend(node.columns.iter().map(|(_, slot)| *slot));
                 // A WITH query is materialized once. The slots that it reads from outside count as reads of each of its
                 // scans.
-                if let Some(Some(cte)) = self.plan.ctes.get(node.cte) {
+                if let Some(Some(cte)) = self.plan.ctes.get(node.cte_index) {
                     let root = cte.root;
                     self.collect_effects(root);
                     let external = self.external_slots(root);

@@ -26,7 +26,7 @@ pub(crate) struct ModifyTarget {
     pub desc: TupleDesc,
     pub write_info: Arc<TableWriteInfo>,
     /// The range-table entry whose columns are the new row.
-    pub new_range: usize,
+    pub new_row_rt_index: usize,
     pub new_row: Slot,
 }
 
@@ -72,7 +72,7 @@ impl Builder<'_> {
         }
         self.project_source_into_slots(&mut node, &target, &planned.level)?;
         for ViewCheck { view, mut condition } in view_checks {
-            self.redirect_range_references(&mut condition, target.range, target.new_range);
+            self.redirect_range_references(&mut condition, target.range, target.new_row_rt_index);
             node.view_checks.push((view, self.compile(&condition)?));
         }
         let is_tree = self.is_partitioned(target.range) || self.tree_members(target.range).is_some();
@@ -86,7 +86,7 @@ impl Builder<'_> {
                 self.compile_row_checks(&mut node, &target)?;
             }
         } else if self.is_partitioned(target.range) {
-            node.copy_condition = self.compile_copy_condition(target.new_range)?;
+            node.copy_condition = self.compile_copy_condition(target.new_row_rt_index)?;
         } else if operation != CommandType::Delete {
             self.compile_row_checks(&mut node, &target)?;
         }
@@ -191,12 +191,12 @@ impl Builder<'_> {
         }
         let write_info = self.ctx.catalog.table_write_info(relid)?;
         let new_row = self.new_slots(desc.len());
-        let new_range = self.add_row_range(range, new_row, desc.len());
-        Ok(ModifyTarget { range, relid, desc, write_info, new_range, new_row })
+        let new_row_rt_index = self.add_range_over_slots(range, new_row, desc.len());
+        Ok(ModifyTarget { range, relid, desc, write_info, new_row_rt_index, new_row })
     }
 
     /// Adds a range-table entry whose columns are in the given slots, such as the new row or EXCLUDED.
-    pub(crate) fn add_row_range(&mut self, like: usize, first: Slot, count: usize) -> usize {
+    pub(crate) fn add_range_over_slots(&mut self, like: usize, first: Slot, count: usize) -> usize {
         let range = self.ranges.len();
         let template = &self.ranges[like];
         self.ranges.push(PlanRange {
@@ -267,7 +267,7 @@ impl Builder<'_> {
         target: &ModifyTarget,
     ) -> PgResult<()> {
         let rules = target.write_info.clone();
-        node.copy_condition = self.compile_copy_condition(target.new_range)?;
+        node.copy_condition = self.compile_copy_condition(target.new_row_rt_index)?;
         node.partition_check = self.compile_partition_check(target)?;
         for (attno, expr) in &rules.generated_columns {
             let column = &target.desc.attrs[*attno as usize - 1];
@@ -284,7 +284,7 @@ impl Builder<'_> {
             let program = self.compile_into(&expr, slot)?;
             node.generated_columns_program.append(program);
         }
-        if let Some(types) = rules.retyped_field {
+        if let Some(types) = rules.changed_field_types {
             let [old, new] = types.map(|oid| self.ctx.env.type_name(oid, -1));
             let message = format!("ROW() column has type {} instead of type {}", old?, new?);
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
@@ -303,7 +303,7 @@ impl Builder<'_> {
                 columns.push(match &column.expr {
                     None => target.new_row.plus(column.attno as usize - 1),
                     Some(expr) => {
-                        let expr = self.map_to_row(expr, target.new_range)?;
+                        let expr = self.rebind_to_row(expr, target.new_row_rt_index)?;
                         let value = self.compile(&expr)?;
                         program.append(value.program);
                         value.slot
@@ -313,7 +313,7 @@ impl Builder<'_> {
             let predicate = match &index.predicate {
                 None => None,
                 Some(expr) => {
-                    let expr = self.map_to_row(expr, target.new_range)?;
+                    let expr = self.rebind_to_row(expr, target.new_row_rt_index)?;
                     Some(self.compile(&expr)?)
                 }
             };
@@ -332,19 +332,19 @@ impl Builder<'_> {
             [only] => only.clone(),
             several => Expr::And(several.to_vec()),
         };
-        let condition = self.map_to_row(&condition, target.new_range)?;
+        let condition = self.rebind_to_row(&condition, target.new_row_rt_index)?;
         self.compile(&condition).map(Some)
     }
 
     /// Compiles the WHERE condition of COPY FROM over the new row.
     fn compile_copy_condition(&mut self, new_range: usize) -> PgResult<Option<CompiledValue>> {
         let Some(condition) = self.copy_condition.take() else { return Ok(None) };
-        let condition = self.map_to_row(&condition, new_range)?;
+        let condition = self.rebind_to_row(&condition, new_range)?;
         self.compile(&condition).map(Some)
     }
 
     /// Rewrites an expression over a table's row to refer to the row that the statement writes. Unlike
-    /// [`Builder::map_to_row`], it supports expressions that read `tableoid`.
+    /// [`Builder::rebind_to_row`], it supports expressions that read `tableoid`.
     fn map_to_new_row(&mut self, expr: &Expr, target: &ModifyTarget) -> PgResult<Expr> {
         let mut expr = expr.clone();
         crate::planner::inspect::replace_vars(&mut expr, &mut |var| {
@@ -352,12 +352,12 @@ impl Builder<'_> {
             (var.rt == 0 && var.attno == TABLEOID)
                 .then(|| Expr::Const { value: Datum::Oid(target.relid), ty })
         });
-        self.map_to_row(&expr, target.new_range)
+        self.rebind_to_row(&expr, target.new_row_rt_index)
     }
 
     /// Rewrites an expression over a table's row (range-table entry 0) to refer to the entry `range` instead, and
     /// constant-folds it.
-    pub(crate) fn map_to_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
+    pub(crate) fn rebind_to_row(&mut self, expr: &Expr, range: usize) -> PgResult<Expr> {
         let mut expr = expr.clone();
         self.redirect_range_references(&mut expr, 0, range);
         self.fold(&mut expr)?;
@@ -410,9 +410,9 @@ impl Builder<'_> {
         let excluded = self.new_slots(count);
         let old_row = self.new_slots(count);
         node.old_row = Some(RowSlots(old_row));
-        let excluded_range = self.add_row_range(target.range, excluded, count);
+        let excluded_range = self.add_range_over_slots(target.range, excluded, count);
         self.ranges[excluded_range].alias = "excluded".into();
-        let old_range = self.add_row_range(target.range, old_row, count);
+        let old_range = self.add_range_over_slots(target.range, old_row, count);
         let rewrite = |builder: &mut Self, mut expr: Expr| -> PgResult<Expr> {
             if let Some(range) = conflict.excluded_rt {
                 builder.redirect_range_references(&mut expr, range, excluded_range);
@@ -482,7 +482,7 @@ impl Builder<'_> {
         for (at, entry) in visible.into_iter().enumerate() {
             let ty = entry.expr.ty();
             let mut expr = entry.expr;
-            self.redirect_range_references(&mut expr, target.range, target.new_range);
+            self.redirect_range_references(&mut expr, target.range, target.new_row_rt_index);
             self.expand_old_and_new_rows(&mut expr, returned);
             let step = self.compile_into(&expr, first_column_slot.plus(at))?;
             program.append(step);
@@ -491,7 +491,7 @@ impl Builder<'_> {
         }
         self.replace_sublinks_with_subplans(output.iter_mut().map(|(expr, _)| expr), mark);
         node.returning_slots = self.returning_slots(returned, target);
-        node.returning_system_columns = self.system_columns(target.new_range);
+        node.returning_system_columns = self.system_columns(target.new_row_rt_index);
         for table in node.target_tree.iter_mut().flat_map(|tree| &mut tree.tables) {
             table.node.returning_system_columns = node.returning_system_columns.clone();
             table.node.returning_slots =
@@ -527,7 +527,7 @@ impl Builder<'_> {
         for mark in &level.row_marks {
             let RangeKind::Relation { relid, .. } = self.ranges[mark.rt].kind else { continue };
             locks.push(RowLock {
-                range: mark.rt,
+                rt_index: mark.rt,
                 relid,
                 ctid: self.column_slot(mark.rt, -1),
                 strength: mark.strength,

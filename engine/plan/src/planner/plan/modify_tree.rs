@@ -1,10 +1,10 @@
 //! Plans UPDATE and DELETE of inheritance trees, in which each table has its own columns, indexes and constraints.
 
 use super::modify::ModifyTarget;
-use super::routing::{common_column_slots, error_columns};
+use super::routing::{columns_in_target_order, common_column_slots};
 use crate::builder::Builder;
 use crate::metadata::TriggerEvent;
-use crate::modify::{ModifyTable, TargetTree, TreeMembers, TreeTarget};
+use crate::modify::{ChildTables, ModifyTable, TargetTree, TreeTarget};
 use crate::range::RangeKind;
 use crate::slot::RowSlots;
 use redoubt_analyze::query::{CommandType, MergeCommand};
@@ -16,7 +16,7 @@ pub(crate) const TABLEOID: i16 = -6;
 
 impl Builder<'_> {
     /// Returns the tables that a FROM item expands to, if it is an inheritance parent or a partitioned table.
-    pub(crate) fn tree_members(&mut self, item: usize) -> Option<TreeMembers> {
+    pub(crate) fn tree_members(&mut self, item: usize) -> Option<ChildTables> {
         let member = |(range, entry): (usize, &crate::range::PlanRange)| match entry.kind {
             RangeKind::Relation { relid, .. }
                 if entry.parent == Some(item) && self.child_columns.contains_key(&range) =>
@@ -26,7 +26,7 @@ impl Builder<'_> {
             _ => None,
         };
         let tables: Vec<_> = self.ranges.iter().enumerate().filter_map(member).collect();
-        (!tables.is_empty()).then(|| TreeMembers { tableoid: self.column_slot(item, TABLEOID), tables })
+        (!tables.is_empty()).then(|| ChildTables { tableoid: self.column_slot(item, TABLEOID), tables })
     }
 
     /// Builds a ModifyTable node for each partition or inheritance child of the target that the plan reads.
@@ -109,8 +109,8 @@ impl Builder<'_> {
         moves: bool,
     ) -> PgResult<TreeTarget> {
         let own = self.modify_target_for_range(range)?;
-        let mut node = ModifyTable::for_table(&own, root);
-        node.error_columns = error_columns(&target.desc, &own);
+        let mut node = ModifyTable::for_child_table(&own, root);
+        node.error_message_columns = columns_in_target_order(&target.desc, &own);
         let columns = &self.child_columns[&range];
         for (attno, slot) in &root.assigned_columns {
             let attno = columns.child_attno(*attno);

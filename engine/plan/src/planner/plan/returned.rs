@@ -49,7 +49,7 @@ impl Builder<'_> {
                 match row {
                     ReturningRelation::Old => slots.old.push((attno, slot)),
                     ReturningRelation::New => {
-                        slots.new.push((self.column_slot(target.new_range, attno), slot))
+                        slots.new.push((self.column_slot(target.new_row_rt_index, attno), slot))
                     }
                     ReturningRelation::MergeAction => slots.merge_action = Some(slot),
                 }

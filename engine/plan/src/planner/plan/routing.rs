@@ -49,10 +49,10 @@ impl Builder<'_> {
             let mut expr = column.expr.clone();
             // The key refers to this table's own columns, but rows arrive in the layout of the statement's target.
             crate::planner::map_columns_by_name(&mut expr, desc, &target.desc);
-            let expr = self.map_to_row(&expr, target.new_range)?;
+            let expr = self.rebind_to_row(&expr, target.new_row_rt_index)?;
             let value = self.compile(&expr)?;
             program.append(value.program);
-            let hash = match key.strategy {
+            let hash_function = match key.strategy {
                 crate::partition::PartitionStrategy::Hash => Some(self.partition_hash_function(column)?),
                 _ => None,
             };
@@ -61,8 +61,8 @@ impl Builder<'_> {
                 attno,
                 slot: value.slot,
                 type_oid: column.type_oid,
-                text: column.text.clone(),
-                hash,
+                display_text: column.display_name.clone(),
+                hash_function,
             });
         }
         let mut targets = Vec::with_capacity(partitions.len());
@@ -100,7 +100,7 @@ impl Builder<'_> {
         }
         let mut key = Vec::new();
         for column in &facts.key.columns {
-            let attno = target.desc.position(&column.text).filter(|_| column.attno > 0)? as i16 + 1;
+            let attno = target.desc.position(&column.display_name).filter(|_| column.attno > 0)? as i16 + 1;
             let value = &row.iter().find(|entry| entry.target_attno == attno)?.expr;
             let varies =
                 |node: &Expr| matches!(node, Expr::Var(_) | Expr::SubLink(_) | Expr::FieldSelect { .. });
@@ -144,10 +144,14 @@ impl Builder<'_> {
             }
             let write_info = node.write_info.clone();
             let own = ModifyTarget {
-                range: node.range,
+                range: node.rt_index,
                 relid: node.relid,
                 desc: write_info.desc.clone(),
-                new_range: self.add_row_range(node.range, node.new_row.0, write_info.desc.len()),
+                new_row_rt_index: self.add_range_over_slots(
+                    node.rt_index,
+                    node.new_row.0,
+                    write_info.desc.len(),
+                ),
                 new_row: node.new_row.0,
                 write_info,
             };
@@ -205,10 +209,10 @@ impl Builder<'_> {
         self.ranges.push(entry);
         self.local_range_indexes.push(usize::MAX);
         let own = self.modify_target_for_range(range)?;
-        let mut node = ModifyTable::for_table(&own, root);
+        let mut node = ModifyTable::for_child_table(&own, root);
         node.operation = CommandType::Insert;
         self.compile_row_checks(&mut node, &own)?;
-        node.error_columns = error_columns(&target.desc, &own);
+        node.error_message_columns = columns_in_target_order(&target.desc, &own);
         // Routing has already checked the partition constraint, unless a trigger changes the row afterwards.
         if !own.write_info.triggers.iter().any(|trigger| trigger.is_before_row(TriggerEvent::Insert)) {
             node.partition_check = None;
@@ -227,7 +231,7 @@ fn partition_alias(builder: &Builder<'_>, item: usize) -> std::sync::Arc<str> {
 }
 
 /// Returns the slots and types of a child table's row, in the column order of the statement's target table.
-pub(crate) fn error_columns(target: &TupleDesc, own: &ModifyTarget) -> Vec<(Slot, Oid)> {
+pub(crate) fn columns_in_target_order(target: &TupleDesc, own: &ModifyTarget) -> Vec<(Slot, Oid)> {
     let columns = target.attrs.iter().filter(|column| !column.dropped);
     let place = |column: &redoubt_functions::Attribute| {
         Some((own.new_row.plus(own.desc.position(&column.name)?), column.type_oid))
@@ -305,7 +309,7 @@ pub(crate) fn common_column_slots(
 impl ModifyTable {
     /// Returns the node for one partition or inheritance child, with the statement-level settings of the tree's `root`
     /// node.
-    pub(crate) fn for_table(own: &ModifyTarget, root: &ModifyTable) -> ModifyTable {
+    pub(crate) fn for_child_table(own: &ModifyTarget, root: &ModifyTable) -> ModifyTable {
         ModifyTable {
             ctid: root.ctid,
             old_row: Some(RowSlots(own.new_row)),
@@ -322,7 +326,7 @@ impl ModifyTable {
             child,
             operation,
             relid: own.relid,
-            range: own.range,
+            rt_index: own.range,
             ctid: None,
             new_row: RowSlots(own.new_row),
             old_row: None,
@@ -350,7 +354,7 @@ impl ModifyTable {
             sets_command_tag: false,
             recheck: Default::default(),
             target_tree: None,
-            error_columns: Vec::new(),
+            error_message_columns: Vec::new(),
             routing: None,
         }
     }

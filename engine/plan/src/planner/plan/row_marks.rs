@@ -3,7 +3,7 @@
 use super::modify_tree::TABLEOID;
 use crate::builder::Builder;
 use crate::join::JoinType;
-use crate::modify::{MarkedRow, Recheck, SourceMark};
+use crate::modify::{FromItemRowMark, MarkedRowIdentity, Recheck};
 use crate::node::{NodeId, NodeKind};
 use crate::planner::children;
 use crate::planner::level::Level;
@@ -121,7 +121,7 @@ impl Builder<'_> {
             | NodeKind::Material(_)
             | NodeKind::Memoize { .. }
             | NodeKind::MergeAppend(_)
-            | NodeKind::Append { range: Some(_), .. } => {
+            | NodeKind::Append { parent_rt_index: Some(_), .. } => {
                 children(kind).into_iter().all(|child| self.has_only_joins_and_scans(child))
             }
             NodeKind::ForeignScan(scan)
@@ -138,17 +138,17 @@ impl Builder<'_> {
         item: usize,
         scans: &[ScanAndRange],
         may_search_other_rows: bool,
-    ) -> SourceMark {
+    ) -> FromItemRowMark {
         let has_heap = |(_, range): &ScanAndRange| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
         if scans.iter().all(has_heap) {
             let tableoid_slot = match scans {
                 [(_, only)] => self.constant_slot(Datum::Oid(self.scanned_table(*only))),
                 _ => self.column_slot(item, TABLEOID),
             };
-            return SourceMark {
-                range: item,
+            return FromItemRowMark {
+                rt_index: item,
                 tableoid_slot,
-                row: MarkedRow::Ctid(self.column_slot(item, CTID)),
+                row: MarkedRowIdentity::Ctid(self.column_slot(item, CTID)),
                 may_search_other_rows,
             };
         }
@@ -163,7 +163,12 @@ impl Builder<'_> {
         let own = self.column_slots.iter().filter(|((range, _), _)| *range == item);
         let mut slots = Vec::from_iter(own.map(|(_, slot)| *slot));
         slots.sort_unstable();
-        SourceMark { range: item, tableoid_slot: table, row: MarkedRow::Values(slots), may_search_other_rows }
+        FromItemRowMark {
+            rt_index: item,
+            tableoid_slot: table,
+            row: MarkedRowIdentity::Values(slots),
+            may_search_other_rows,
+        }
     }
 
     pub(super) fn scanned_table(&self, range: usize) -> Oid {

@@ -22,7 +22,7 @@ impl Builder<'_> {
     /// several times: as an index condition and as its recheck, or for each partition. All copies get the same plan,
     /// and so see the same value.
     pub(crate) fn plan_sublink(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
-        let key = self.map_to_parent_columns(link);
+        let key = self.with_parent_columns(link);
         let mut planned = self.planned_sublinks.get(&link.identity).into_iter().flatten();
         let id = match planned.find(|(known, _)| *known == key) {
             Some((_, id)) => *id,
@@ -38,14 +38,14 @@ impl Builder<'_> {
 
     /// Returns the subquery with the columns of partitions and child tables replaced by those of their parent, whose
     /// slots they share.
-    fn map_to_parent_columns(&self, link: &SubLink) -> SubLink {
+    fn with_parent_columns(&self, link: &SubLink) -> SubLink {
         let mut link = link.clone();
         let mut rename = |node: &mut Expr, _: usize| {
             if let Expr::Var(var) = node
                 && let Some(columns) = self.child_columns.get(&var.rt)
                 && let Some(attno) = columns.parent_attno(var.attno)
             {
-                (var.rt, var.attno) = (columns.parent, attno);
+                (var.rt, var.attno) = (columns.parent_rt_index, attno);
             }
             true
         };
@@ -65,9 +65,9 @@ impl Builder<'_> {
         // copy starts from the original positions.
         let places = self.range_positions(&link.query);
         self.compiled_subplans.push(Vec::new());
-        let rows = std::mem::take(&mut self.expression_rows);
+        let rows = std::mem::take(&mut self.expression_eval_rows);
         let planned = self.plan_sublink_level(link);
-        self.expression_rows = rows;
+        self.expression_eval_rows = rows;
         self.compiled_subplans.pop();
         self.restore_range_positions(&places);
         planned
@@ -126,7 +126,7 @@ impl Builder<'_> {
             && link.query.target_list.iter().any(|entry| crate::planner::inspect::has_aggregate(&entry.expr))
             && !is_volatile;
         self.subplans.push(SubPlan {
-            identity: link.identity,
+            evaluation_id: link.identity,
             root,
             kind,
             external_slots: SlotSet::new(),
@@ -228,7 +228,9 @@ impl Builder<'_> {
         let test = self.compile_row_test(&conditions, columns)?;
         Ok(match link.kind {
             SubLinkKind::RowCompare => SubPlanKind::RowCompare { left_program, left_slots, test },
-            kind => SubPlanKind::Quantified { any: kind == SubLinkKind::Any, left_program, left_slots, test },
+            kind => {
+                SubPlanKind::Quantified { is_any: kind == SubLinkKind::Any, left_program, left_slots, test }
+            }
         })
     }
 

@@ -80,9 +80,9 @@ mod tests {
         Expr::Param { number, ty }
     }
 
-    fn show(expr: &Expr) -> String {
+    fn format_expr(expr: &Expr) -> String {
         let list = |args: &[Expr], word: &str| {
-            let shown: Vec<String> = args.iter().map(show).collect();
+            let shown: Vec<String> = args.iter().map(format_expr).collect();
             format!("({})", shown.join(word))
         };
         match expr {
@@ -98,7 +98,7 @@ mod tests {
         let check = |text: &str, expect: &str| {
             let mut list = Vec::new();
             split_canonical_conjuncts(parse(text), &mut list);
-            let shown: Vec<String> = list.iter().map(show).collect();
+            let shown: Vec<String> = list.iter().map(format_expr).collect();
             assert_eq!(shown.join(" "), expect, "{text}");
         };
         check("a", "a");

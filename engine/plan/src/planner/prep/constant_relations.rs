@@ -51,7 +51,7 @@ impl Builder<'_> {
                 }
             }
         }
-        self.split_output_rows(query)
+        self.split_output_row_constructors(query)
     }
 }
 

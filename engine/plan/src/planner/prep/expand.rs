@@ -11,7 +11,7 @@ use crate::metadata::{PlannerContext, SqlBody};
 use crate::planner::inspect;
 use redoubt_analyze::properties;
 use redoubt_analyze::query::*;
-use redoubt_analyze::visit::{self, substitute_argument};
+use redoubt_analyze::visit::{self, replace_param_with_argument};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
@@ -54,7 +54,7 @@ fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> 
     if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
         return Ok(None);
     }
-    if call.args.iter().any(|arg| has_nested_calls(arg, MAX_NESTED_CALLS))
+    if call.args.iter().any(|arg| inlined_calls_nest_at_least(arg, MAX_NESTED_CALLS))
         && (needs_guard || parameter_use_counts(call, &body).into_iter().any(|uses| uses > 1))
     {
         return Ok(None);
@@ -62,7 +62,9 @@ fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> 
     let value = if simple {
         let mut targets = body.query.target_list;
         let mut value = targets.swap_remove(0).expr;
-        visit::rewrite(&mut value, 0, &mut |node, depth| substitute_argument(node, depth, &call.args));
+        visit::rewrite(&mut value, 0, &mut |node, depth| {
+            replace_param_with_argument(node, depth, &call.args)
+        });
         value
     } else {
         let mut query = body.query;
@@ -71,7 +73,9 @@ fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> 
             let ty = ColumnType { type_oid: redoubt_functions::types::INT8, typmod: -1, collation: 0 };
             query.limit_count = Some(Expr::Const { value: Datum::Int8(1), ty });
         }
-        visit::rewrite_query(&mut query, 1, &mut |node, depth| substitute_argument(node, depth, &call.args));
+        visit::rewrite_query(&mut query, 1, &mut |node, depth| {
+            replace_param_with_argument(node, depth, &call.args)
+        });
         Expr::SubLink(Box::new(SubLink {
             identity: Default::default(),
             kind: SubLinkKind::Expr,
@@ -83,18 +87,18 @@ fn inline_call(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> 
     };
     let mut value = value.relabel_if_needed(call.ty);
     // If folding fails for constant arguments, keep the call, so that the function reports the error with its context.
-    if simple && call.properties.is_immutable() && fails_when_folded(call, &mut value, ctx)? {
+    if simple && call.properties.is_immutable() && inlined_body_fails_to_fold(call, &mut value, ctx)? {
         return Ok(None);
     }
     Ok(Some(if needs_guard { with_null_guard(value, call) } else { value }))
 }
 
 /// Whether at least `depth` inlinable calls are nested inside one another.
-fn has_nested_calls(expr: &Expr, depth: usize) -> bool {
+fn inlined_calls_nest_at_least(expr: &Expr, depth: usize) -> bool {
     let mut found = depth == 0;
     visit::visit(expr, 0, &mut |node, _| match node {
         Expr::Call(call) if call.function.is_none() => {
-            found = found || call.args.iter().any(|arg| has_nested_calls(arg, depth - 1));
+            found = found || call.args.iter().any(|arg| inlined_calls_nest_at_least(arg, depth - 1));
             false
         }
         _ => !found,
@@ -135,7 +139,10 @@ fn can_substitute_arguments(call: &Call, body: &SqlBody, simple: bool) -> bool {
 /// Whether the value is certainly NULL when any of the parameters is.
 fn is_strict_in_parameters(value: &Expr, params: usize) -> bool {
     (1..=params).all(|null| {
-        inspect::yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == null))
+        inspect::is_null_on_null_input(
+            value,
+            &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == null),
+        )
     })
 }
 
@@ -156,7 +163,7 @@ fn with_null_guard(value: Expr, call: &Call) -> Expr {
     Expr::Case { arg: None, whens: vec![(condition, nothing)], otherwise: Box::new(value), ty: call.ty }
 }
 
-fn fails_when_folded(call: &Call, value: &mut Expr, ctx: &PlannerContext<'_>) -> PgResult<bool> {
+fn inlined_body_fails_to_fold(call: &Call, value: &mut Expr, ctx: &PlannerContext<'_>) -> PgResult<bool> {
     let is_constant =
         |arg| !visit::any_node(arg, &mut |node, _| !matches!(node, Expr::Const { .. } | Expr::Call(_)));
     if !call.args.iter().all(is_constant) {

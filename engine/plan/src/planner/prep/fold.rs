@@ -45,7 +45,7 @@ impl Builder<'_> {
         for expr in [&mut query.having, &mut query.limit_offset, &mut query.limit_count] {
             self.fold_optional_expr(expr)?;
         }
-        self.split_output_rows(query)?;
+        self.split_output_row_constructors(query)?;
         for window in &mut query.windows {
             for bound in [&mut window.frame.start, &mut window.frame.end] {
                 if let FrameBound::Preceding(offset) | FrameBound::Following(offset) = bound {
@@ -80,7 +80,7 @@ impl Builder<'_> {
     pub(crate) fn fold(&self, expr: &mut Expr) -> PgResult<()> {
         redoubt_functions::interrupts::check_periodically()?;
         let collation = expr.ty().collation;
-        self.fold_sql_value(expr)?;
+        self.fold_sql_value_function(expr)?;
         self.fold_node(expr)?;
         // The subexpression that determined the collation may have been removed.
         if expr.ty().collation != collation {
@@ -394,7 +394,7 @@ impl Builder<'_> {
         }
     }
 
-    fn fold_sql_value(&self, expr: &mut Expr) -> PgResult<()> {
+    fn fold_sql_value_function(&self, expr: &mut Expr) -> PgResult<()> {
         if let Expr::SqlValue { function, ty } = *expr
             && self.folds_stable_functions.get()
             && let Some(value) = self.evaluate_sql_value_function(function)?

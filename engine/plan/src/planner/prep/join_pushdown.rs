@@ -114,7 +114,7 @@ impl Builder<'_> {
                 && self.have_same_equality(call.input_collation, key.ty().collation)
         };
         families.iter().copied().any(is_built_in) && properties::equal_means_identical(key.ty(), self.ctx.env)
-            || properties::respects_equality(condition, key, &compares_alike)
+            || properties::is_same_for_equal_keys(condition, key, &compares_alike)
     }
 
     fn operator_btree_families(&self, call: &Call) -> PgResult<Vec<Oid>> {

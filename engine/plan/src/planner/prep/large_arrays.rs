@@ -23,7 +23,7 @@ impl Builder<'_> {
                 return parts.iter_mut().try_for_each(|part| self.convert_large_arrays_to_joins(part));
             }
             Expr::ScalarArrayOp { call, any: true } if self.is_enabled(Rewrite::SublinkJoins) => {
-                let Some(link) = as_subquery(call) else { return Ok(()) };
+                let Some(link) = as_any_subquery(call) else { return Ok(()) };
                 if self.are_tests_hashable(&link.tests)?
                     && path::cheapest_total(&self.plan_for_costing(link.query.clone(), 0.0)?)
                         .is_some_and(|path| path.rows >= MIN_ARRAY_ROWS)
@@ -38,7 +38,7 @@ impl Builder<'_> {
 }
 
 /// Converts the comparison to an ANY subquery, if the array comes from a query that reads only tables.
-fn as_subquery(call: &Call) -> Option<SubLink> {
+fn as_any_subquery(call: &Call) -> Option<SubLink> {
     let [left, Expr::SubLink(array)] = &call.args[..] else { return None };
     let query = &array.query;
     let column = query.target_list.iter().find(|entry| !entry.junk)?.expr.ty();

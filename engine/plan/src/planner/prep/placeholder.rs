@@ -32,7 +32,7 @@ const MAX_COST_IN_OPERATORS: f64 = 50.0;
 /// The maximum number of references that a subquery's computed column may have for the subquery to be pulled up below
 /// an outer join. Each reference gets a copy of the expression. Nested views that each read a column twice would double
 /// the copies at every level.
-const MAX_COPIES: usize = 16;
+const MAX_COLUMN_REFERENCES: usize = 16;
 
 /// Returns a reference to the hidden presence column of the relation `witness`. The column is true in the relation's
 /// rows, and NULL where an outer join has null-extended the relation.
@@ -95,7 +95,7 @@ pub(crate) fn heavily_referenced_columns(
     };
     visit::visit_query(query, 0, &mut count);
     super::pullup::for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut count));
-    copies.retain(|_, count| *count > MAX_COPIES);
+    copies.retain(|_, count| *count > MAX_COLUMN_REFERENCES);
     copies.into_keys()
 }
 
@@ -110,7 +110,7 @@ pub(crate) fn unwrap_placeholders(query: &mut Query, tree: &mut JoinTree, placeh
         return;
     }
     let mut present = placeholder_rels.clone();
-    unwrap_in_tree(tree, &mut present);
+    unwrap_placeholders_in_tree(tree, &mut present);
     visit::rewrite_query(query, 0, &mut |node, _| unwrap_placeholder(node, &present));
     *placeholder_rels = placeholder_rels.difference(&present);
 }
@@ -118,16 +118,16 @@ pub(crate) fn unwrap_placeholders(query: &mut Query, tree: &mut JoinTree, placeh
 /// Replaces the placeholders in a join tree's conditions by their plain values, if their relation is in `present` (not
 /// yet null-extended). Joins are visited in their written order, and each removes the relations that it null-extends
 /// from `present`.
-fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
+fn unwrap_placeholders_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
     let (quals, nulled) = match tree {
         JoinTree::Rel(_) => return,
         JoinTree::From { items, quals } => {
-            items.iter_mut().for_each(|item| unwrap_in_tree(item, present));
+            items.iter_mut().for_each(|item| unwrap_placeholders_in_tree(item, present));
             (&mut quals[..], RelSet::new())
         }
         JoinTree::Join { join, left, right, quals } => {
-            unwrap_in_tree(left, present);
-            unwrap_in_tree(right, present);
+            unwrap_placeholders_in_tree(left, present);
+            unwrap_placeholders_in_tree(right, present);
             match join {
                 // The equalities of a full join must keep referring to both sides.
                 JoinType::Full => (&mut quals[..0], left.relids().union(&right.relids())),

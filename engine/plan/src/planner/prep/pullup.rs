@@ -13,7 +13,7 @@
 //! Those columns must not be volatile. As in PostgreSQL, columns and conditions may be able to fail.
 
 use super::common_conjuncts::split_canonical_conjuncts;
-use super::copies::{self, ColumnUses};
+use super::copies::{self, ColumnReferenceCounts};
 use super::placeholder;
 use super::prepare::build_join_tree;
 use super::range_table::move_ranges_to_level;
@@ -101,7 +101,7 @@ impl PullUp<'_, '_> {
     fn would_copy_too_much(&self, range: usize, tree: Option<&mut JoinTree>) -> bool {
         let entry = &self.query.rtable[self.builder.local_range_indexes[range]];
         let RteKind::Subquery(query) = &entry.kind else { return false };
-        let mut uses = ColumnUses::new(range);
+        let mut uses = ColumnReferenceCounts::new(range);
         visit::visit_query(self.query, 0, &mut |node, _| uses.count_reference(node));
         if let Some(tree) = tree {
             for_each_qual(tree, &mut |qual| visit::visit(qual, 0, &mut |node, _| uses.count_reference(node)));
@@ -112,10 +112,13 @@ impl PullUp<'_, '_> {
             && ranges
                 .iter()
                 .filter(|other| is_values(other))
-                .nth(copies::MAX_VALUES_IN_SHORT_CHAIN)
+                .nth(copies::MAX_VALUES_LISTS_IN_SHORT_CHAIN)
                 .is_some();
-        let limit =
-            if is_in_long_chain { copies::MAX_ADDED_NODES_IN_LONG_CHAIN } else { copies::MAX_ADDED_NODES };
+        let limit = if is_in_long_chain {
+            copies::MAX_ADDED_NODES_IN_LONG_CHAIN
+        } else {
+            copies::MAX_ADDED_EXPR_NODES
+        };
         uses.exceeds_limit(copies::column_exprs(&query.target_list), limit)
     }
 
@@ -242,7 +245,7 @@ impl PullUp<'_, '_> {
         let is_locked_here = !nullable && self.query.row_marks.iter().any(|mark| mark.rt == range);
         if entry.security_barrier
             || self.oversized_subqueries.contains(range)
-            || !is_plain_ignoring_locks(query)
+            || !is_plain_select_ignoring_locks(query)
             || !(query.row_marks.is_empty() || is_locked_here)
             || !query.sort.is_empty()
             || query.limit_count.is_some()
@@ -346,7 +349,7 @@ impl PullUp<'_, '_> {
             let value = match var.kind() {
                 _ if var.rt != range => return None,
                 AttributeKind::System => return None,
-                AttributeKind::Presence => super::fold::bool_const(true),
+                AttributeKind::RowPresence => super::fold::bool_const(true),
                 AttributeKind::WholeRow => {
                     let ty = ColumnType { type_oid: var.type_oid, typmod: -1, collation: 0 };
                     Expr::Row { fields: values.clone(), ty, names: names.clone() }
@@ -358,7 +361,7 @@ impl PullUp<'_, '_> {
                 return Some(value);
             };
             witnesses.insert(witness);
-            Some(if var.kind() == AttributeKind::Presence {
+            Some(if var.kind() == AttributeKind::RowPresence {
                 placeholder::presence_column(witness)
             } else {
                 placeholder::new_placeholder(witness, value)
@@ -435,10 +438,10 @@ fn has_outer_refs(item: &FromItem, own: &RelSet, has_lateral: bool, below_outer:
 
 /// Whether a query has only FROM, WHERE and a target list. The caller checks LIMIT, DISTINCT and ORDER BY itself.
 pub(crate) fn is_plain_select(query: &Query) -> bool {
-    is_plain_ignoring_locks(query) && query.row_marks.is_empty()
+    is_plain_select_ignoring_locks(query) && query.row_marks.is_empty()
 }
 
-fn is_plain_ignoring_locks(query: &Query) -> bool {
+fn is_plain_select_ignoring_locks(query: &Query) -> bool {
     query.command == CommandType::Select
         && query.set_operation.is_none()
         && !query.has_aggs
@@ -452,7 +455,7 @@ fn is_plain_ignoring_locks(query: &Query) -> bool {
 
 /// Whether the query reads a recursive query's working table, or a materialized WITH query that depends on an outer
 /// row. The rows of such a source are kept only while the scan of `query` itself runs.
-pub(crate) fn reads_varying_cte(query: &Query) -> bool {
+pub(crate) fn reads_work_table_or_correlated_cte(query: &Query) -> bool {
     query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. }))
         || reads_correlated_cte(query)
 }

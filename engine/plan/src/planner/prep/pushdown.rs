@@ -68,7 +68,7 @@ fn push_into_query(
     redoubt_functions::interrupts::check_periodically()?;
     if !would_grow_too_large(query, range, condition)
         && accepts_pushdown(query, columns)
-        && !(merges_equal_rows(query) && may_split_groups(builder, condition)?)
+        && !(merges_equal_rows(query) && may_distinguish_equal_keys(builder, condition)?)
         && (source == ConditionSource::Restriction
             || builder.may_test_inside_subquery(query, range, condition)?)
     {
@@ -144,14 +144,15 @@ pub(crate) fn move_having_to_where(builder: &Builder<'_>, query: &mut Query) -> 
             Expr::Aggregate(call) => depth == 0 || call.levels_up >= depth,
             other => matches!(other, Expr::Grouping { .. }),
         });
-        let stays = of_groups || !is_repeatable(&condition) || may_split_groups(builder, &condition)?;
+        let stays =
+            of_groups || !is_repeatable(&condition) || may_distinguish_equal_keys(builder, &condition)?;
         add_conjunct(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
     }
     Ok(())
 }
 
 /// Whether a condition may give different results for two values of a column that the grouping considers equal.
-fn may_split_groups(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
+fn may_distinguish_equal_keys(builder: &Builder<'_>, condition: &Expr) -> PgResult<bool> {
     let mut failure = None;
     let found = visit::any_node(condition, &mut |node, _| {
         collation::may_be_nondeterministic(node.ty().collation)
@@ -222,7 +223,8 @@ fn is_repeatable(expr: &Expr) -> bool {
     !properties::is_volatile(expr)
         && !inspect::returns_set(expr)
         && !visit::any_node(expr, &mut |node, depth| {
-            depth == 0 && matches!(node, Expr::SubLink(link) if !inspect::runs_once(link))
+            depth == 0
+                && matches!(node, Expr::SubLink(link) if !inspect::is_uncorrelated_scalar_or_array(link))
         })
 }
 

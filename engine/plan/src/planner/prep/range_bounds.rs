@@ -12,7 +12,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::collation::is_pattern_family;
 use redoubt_functions::{Bound, Datum, Oid, builtin_type};
 
-const RANGE_CONTAINS_ELEM: Oid = 3858;
+const RANGE_CONTAINS_ELEM_OID: Oid = 3858;
 const ELEM_CONTAINED_BY_RANGE: Oid = 3860;
 /// The B-tree strategies for an inclusive and an exclusive lower bound: `>=` and `>`.
 const LOWER_BOUND_STRATEGIES: [u8; 2] = [4, 5];
@@ -24,7 +24,7 @@ const MAX_COST_IN_OPERATORS: f64 = 10.0;
 impl Builder<'_> {
     /// Returns the comparisons that are equivalent to a call, if it tests whether a constant range contains a value.
     pub(crate) fn range_as_bounds(&self, call: &Call) -> PgResult<Option<Expr>> {
-        let ((RANGE_CONTAINS_ELEM, [Expr::Const { value: Datum::Range(range), .. }, value])
+        let ((RANGE_CONTAINS_ELEM_OID, [Expr::Const { value: Datum::Range(range), .. }, value])
         | (ELEM_CONTAINED_BY_RANGE, [value, Expr::Const { value: Datum::Range(range), .. }])) =
             (call.proc_oid, &call.args[..])
         else {

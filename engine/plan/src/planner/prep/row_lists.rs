@@ -31,7 +31,7 @@ fn convert_in_condition(condition: &mut Expr, rtable: &[RangeTblEntry]) {
     match condition {
         Expr::And(parts) => parts.iter_mut().for_each(|part| convert_in_condition(part, rtable)),
         Expr::Or(arms) if arms.len() >= MIN_OR_ARMS => {
-            if let Some(link) = as_subquery(arms, rtable) {
+            if let Some(link) = as_values_subquery(arms, rtable) {
                 *condition = Expr::SubLink(Box::new(link));
             }
         }
@@ -39,7 +39,7 @@ fn convert_in_condition(condition: &mut Expr, rtable: &[RangeTblEntry]) {
     }
 }
 
-fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
+fn as_values_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
     let Expr::And(first) = &arms[0] else { return None };
     // Only plain tables qualify. Constants can prune partitions and be sent to foreign servers, but a join cannot.
     let is_of_table = |expr: &Expr| {

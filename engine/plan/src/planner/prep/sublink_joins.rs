@@ -10,7 +10,7 @@
 
 use super::common_conjuncts::split_canonical_conjuncts;
 use super::prepare::build_join_tree;
-use super::pullup::{has_outer_aggregate, is_plain_select, reads_varying_cte};
+use super::pullup::{has_outer_aggregate, is_plain_select, reads_work_table_or_correlated_cte};
 use super::range_table::add_subquery;
 use super::range_table::move_ranges_to_level;
 use crate::builder::{Builder, column_var};
@@ -188,7 +188,7 @@ fn convert_exists_to_join(
     available: &RelSet,
 ) -> Option<(JoinTree, Vec<Expr>)> {
     let mut query = link.query.clone();
-    if !query.ctes.is_empty() || reads_varying_cte(&query) {
+    if !query.ctes.is_empty() || reads_work_table_or_correlated_cte(&query) {
         return None;
     }
     simplify_exists(&mut query);

@@ -2,9 +2,9 @@
 //!
 //! The subquery must not be volatile. As in PostgreSQL, it may contain expressions that can raise an error. If there
 //! are few outer rows, however, the rewrite is skipped for the expressions that commonly do so (see
-//! `may_fail_on_other_rows`).
+//! `may_fail_on_unmatched_rows`).
 
-use super::pullup::{has_outer_aggregate, is_plain_select, reads_varying_cte};
+use super::pullup::{has_outer_aggregate, is_plain_select, reads_work_table_or_correlated_cte};
 use crate::builder::Builder;
 use crate::metadata::operator_call;
 use crate::planner::conditions::clause::{as_binary_operator, split_conjuncts};
@@ -32,7 +32,7 @@ pub(crate) fn decorrelate(
         && query.target_list.is_empty()
         && query.limit_count.is_none()
         && !properties::is_volatile_query(&query)
-        && !reads_varying_cte(&query);
+        && !reads_work_table_or_correlated_cte(&query);
     let Some(condition) =
         query.jointree.quals.take().filter(|condition| is_simple && !has_outer_aggregate(condition))
     else {
@@ -60,7 +60,7 @@ pub(crate) fn decorrelate(
         (outer_rows <= MAX_OUTER_ROWS_FOR_RESCAN, builder.ctx.settings.decorrelates_aggregates);
     let may_fail = (is_for_few || is_columnar)
         && visit::any_node_in_query(&query, &mut |node, depth| {
-            may_fail_on_other_rows(node, depth) || !is_columnar && casts_jsonb_column(node)
+            may_fail_on_unmatched_rows(node, depth) || !is_columnar && casts_jsonb_column(node)
         });
     let is_hashable = !may_fail && outer_ranges(&query).is_empty() && builder.are_tests_hashable(&tests)?;
     Ok(is_hashable.then_some((query, tests)))
@@ -79,7 +79,7 @@ fn as_correlation_test(
         !is_own(expr)
             && !visit::any_node(expr, &mut |node, depth| match node {
                 Expr::Var(var) => !outer.contains(var.rt),
-                other => matches!(other, Expr::SubLink(_)) || may_fail_on_other_rows(other, depth),
+                other => matches!(other, Expr::SubLink(_)) || may_fail_on_unmatched_rows(other, depth),
             })
     };
     let (outer, own, operator) = match &call.args[..] {
@@ -106,7 +106,7 @@ fn as_correlation_test(
 /// Whether an expression node parses a column's text, passes a column to a set-returning function, or divides by a
 /// column. In an EXISTS subquery, such a node often succeeds only for the rows that match the outer row, whereas
 /// hashing the subquery would evaluate it for all rows.
-fn may_fail_on_other_rows(node: &Expr, _depth: usize) -> bool {
+fn may_fail_on_unmatched_rows(node: &Expr, _depth: usize) -> bool {
     match node {
         Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
         Expr::Call(call) if call.returns_set => has_column(node),

@@ -15,14 +15,14 @@ pub(crate) fn expand_virtual_columns(query: &mut Query, ctx: &PlannerContext<'_>
     if Behavior::VirtualColumns.is_on() {
         visit::for_each_query(query, 0, &mut |query, _| {
             if result.is_ok() {
-                result = expand_level(query, ctx);
+                result = expand_virtual_columns_in_level(query, ctx);
             }
         });
     }
     result
 }
 
-fn expand_level(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
+fn expand_virtual_columns_in_level(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
     for rt in 0..query.rtable.len() {
         let entry = &query.rtable[rt];
         let is_of_target = entry.is_old_or_new() || matches!(entry.kind, RteKind::Excluded);
@@ -53,7 +53,7 @@ fn expand_entry(query: &mut Query, rt: usize, relid: Oid, columns: &VirtualColum
             _ => Expr::Var(Var { attno, type_oid, typmod, collation, ..var }),
         };
         let Some(mut value) = columns.column_expr(var.attno, node.ty(), &stored) else { return false };
-        if has_sets || may_lack_row && !inspect::yields_null(&value, &|_| true) {
+        if has_sets || may_lack_row && !inspect::is_null_on_null_input(&value, &|_| true) {
             value = null_unless_row_present(rt, depth, value);
         }
         // A key of grouping sets must not equal any other expression. Referring to the column's stored NULL makes this

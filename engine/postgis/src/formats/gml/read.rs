@@ -1,6 +1,6 @@
 //! Reads GML simple features. Links may only refer to elements in the same document.
 
-use crate::calls::{error, interruptible};
+use crate::calls::{interruptible, postgis_error};
 use crate::formats::is_closed;
 use crate::formats::xml::{Element, parse_coordinate_tuples, parse_position};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape, member_depth};
@@ -11,7 +11,7 @@ use redoubt_functions::{Env, interrupts, memory};
 use std::collections::HashMap;
 
 /// The maximum factor by which following links may expand a document.
-const MAX_LINK_EXPANSION: usize = 16;
+const MAX_LINK_EXPANSION_FACTOR: usize = 16;
 
 pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
     memory::check_allocation(16 * text.len())?;
@@ -21,7 +21,7 @@ pub(super) fn read(text: &str, srid: i32, env: &dyn Env) -> PgResult<Geometry> {
         srid: valid_srid(srid, env),
         dims: Dims::XYZ,
         link_targets: HashMap::new(),
-        expansion_budget: MAX_LINK_EXPANSION * text.len(),
+        expansion_budget: MAX_LINK_EXPANSION_FACTOR * text.len(),
     };
     let mut pending = vec![&root];
     while let Some(element) = pending.pop() {
@@ -79,7 +79,7 @@ impl<'a> Reader<'a> {
                 || name.starts_with("http://www.opengis.net/gml/srs/epsg.xml#");
             scope.srid = name.rsplit([':', '#']).next().and_then(|code| code.parse().ok()).unwrap_or(0);
             if !is_known || spatial::authority_and_code(self.env, scope.srid)?.is_none() {
-                return Err(error("srsName names no system of spatial_ref_sys"));
+                return Err(postgis_error("srsName names no system of spatial_ref_sys"));
             }
             scope.is_latitude_first = is_urn && spatial::is_north_first(self.env, scope.srid)?;
             if self.srid == 0 {
@@ -254,5 +254,5 @@ fn join_segments(segments: Vec<Shape>, dims: Dims) -> Option<Shape> {
 }
 
 fn invalid_gml_error() -> PgError {
-    error("the text is not a geometry in GML")
+    postgis_error("the text is not a geometry in GML")
 }

@@ -1,9 +1,9 @@
 //! `ST_Buffer` and `ST_OffsetCurve`.
 
 use super::require;
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::{Geometry, Kind};
-use crate::planar::buffer::{self as outline, BufferStyle, Cap, Join, Side};
+use crate::planar::buffer::{self as outline, BufferSide, BufferStyle, Cap, Join};
 use crate::planar::convert::result_2d;
 use crate::planar::parts::PlanarParts;
 use crate::scalar;
@@ -52,11 +52,12 @@ fn parse_style(options: &str) -> PgResult<BufferStyle> {
     let mut style = BufferStyle::default();
     for option in options.split_whitespace() {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
-        let invalid =
-            |accepted: &str| error(format!("the buffer option {name} takes {accepted}, not \"{value}\""));
+        let invalid = |accepted: &str| {
+            postgis_error(format!("the buffer option {name} takes {accepted}, not \"{value}\""))
+        };
         let number = || value.parse::<f64>().map_err(|_| invalid("a number"));
         match (name, value) {
-            (_, "") => return Err(error(format!("the buffer option {name} lacks its value"))),
+            (_, "") => return Err(postgis_error(format!("the buffer option {name} lacks its value"))),
             ("quad_segs", _) => style.quadrant_segments = (number()? as u32).max(1) as usize,
             ("mitre_limit" | "miter_limit", _) => style.mitre_limit = number()?,
             ("endcap", "round") => style.cap = Cap::Round,
@@ -71,12 +72,12 @@ fn parse_style(options: &str) -> PgResult<BufferStyle> {
             ("join", _) => {
                 return Err(invalid("round, bevel, mitre or miter"));
             }
-            ("side", "both") => style.side = Side::Both,
-            ("side", "left") => style.side = Side::Left,
-            ("side", "right") => style.side = Side::Right,
+            ("side", "both") => style.side = BufferSide::Both,
+            ("side", "left") => style.side = BufferSide::Left,
+            ("side", "right") => style.side = BufferSide::Right,
             ("side", _) => return Err(invalid("both, left or right")),
             _ => {
-                return Err(error(format!("there is no buffer option {name}"))
+                return Err(postgis_error(format!("there is no buffer option {name}"))
                     .hint("The options are quad_segs, side, endcap, join and mitre_limit."));
             }
         }

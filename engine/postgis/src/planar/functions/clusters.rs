@@ -1,7 +1,9 @@
 //! Clustering functions. `geo`'s DBSCAN only accepts points, whereas this one accepts any geometry.
 
 use super::{check_all_same_srid, require};
-use crate::calls::{Geometries, argument, declare_aggregate, error, gather, guard, result_array};
+use crate::calls::{
+    Geometries, argument, declare_aggregate, gather_rows, guard, postgis_error, result_array,
+};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::MAX_COORDINATE;
 use crate::planar::distance::{nearest_pair, pair_distance};
@@ -30,7 +32,12 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     for (name, reach) in [("st_clusterintersecting", ""), ("st_clusterwithin", ", float8")] {
         x.function(&format!("{name}(geometry[]{reach}) geometry[]"), of_array);
         let signature = format!("{name}(geometry{reach}) geometry[]");
-        declare_aggregate(x, &signature, ("pgis_cluster_transfn", gather), ("pgis_cluster_finalfn", of_rows));
+        declare_aggregate(
+            x,
+            &signature,
+            ("pgis_cluster_transfn", gather_rows),
+            ("pgis_cluster_finalfn", of_rows),
+        );
     }
     let by_density = ExtensionSymbol::Window(|rows| guard(|| cluster_dbscan(rows)));
     x.declare_function("st_clusterdbscan(geometry, eps float8, minpoints int4) int4", Some(by_density))
@@ -150,7 +157,8 @@ fn cluster_dbscan(rows: &[Vec<Datum>]) -> PgResult<Vec<Datum>> {
     let Some(first) = rows.first() else { return Ok(Vec::new()) };
     let (reach, least): (Option<f64>, Option<i32>) = (argument(first, 1)?, argument(first, 2)?);
     let members = NeighbourIndex::new(rows.iter().map(|row| parts_of_row(row)), reach.unwrap_or(-1.0))?;
-    let least = usize::try_from(least.unwrap_or(-1)).map_err(|_| error("minpoints is negative or NULL"))?;
+    let least =
+        usize::try_from(least.unwrap_or(-1)).map_err(|_| postgis_error("minpoints is negative or NULL"))?;
     let labels = members
         .dbscan_labels(least)?
         .into_iter()

@@ -4,7 +4,7 @@ use super::linear::{Ordinate, clip_to_range};
 use super::overlays::overlay_with_optional_grid;
 use super::{TWO_GEOMETRY_ARGUMENTS, require};
 use crate::boxes::{Bounds, BoxValue};
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{
     dimension, interpolate, length_2d, result_with_input_z, to_line_string, to_path,
@@ -181,9 +181,9 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
             (Shape::Polygon(_), Some(1)) => pieces.extend(split_area(parts, &edges)?),
             (Shape::LineString(_) | Shape::Polygon(_), _) => {
                 let what = if leaf.kind() == Kind::Polygon { "Polygon" } else { "LineString" };
-                return Err(error(format!("a {} cannot split a {what}", blade.kind().name())));
+                return Err(postgis_error(format!("a {} cannot split a {what}", blade.kind().name())));
             }
-            _ => return Err(error(format!("a {} cannot be split", leaf.kind().name()))),
+            _ => return Err(postgis_error(format!("a {} cannot be split", leaf.kind().name()))),
         }
     }
     let pieces = Shape::Collection(Kind::GeometryCollection, pieces);
@@ -195,7 +195,7 @@ fn split(g: &Geometry, blade: &Geometry) -> PgResult<Geometry> {
 fn wrap_x(mut g: Geometry, at: f64, by: f64) -> PgResult<Geometry> {
     let Some(Bounds { min, max }) = g.shape.bounds().filter(|_| by != 0.0) else { return Ok(g) };
     if let Some(kind) = g.shape.find_unsupported_kind(&[]) {
-        return Err(error(format!("a {} cannot be wrapped", kind.name())));
+        return Err(postgis_error(format!("a {} cannot be wrapped", kind.name())));
     }
     let mut shift = |piece: &mut Shape| {
         let past = piece.bounds().map_or(0.0, |own| (own.min.x.midpoint(own.max.x) - at) * by.signum());
@@ -246,8 +246,9 @@ fn split_at_points(line: &[Coord], points: &[geo::Coord]) -> Vec<Shape> {
     let flat = [to_line_string(line)];
     let (tree, slack) = (segment_tree(&flat), (max_abs_coordinate(&flat) * f64::EPSILON).powi(2));
     let place = |at: &geo::Coord| {
-        let first = tree.locate_within_distance((*at).into(), slack).min_by_key(|segment| segment.index)?;
-        Some((first.index, closest_point_fraction(first.line, *at), *at))
+        let first =
+            tree.locate_within_distance((*at).into(), slack).min_by_key(|segment| segment.index_in_path)?;
+        Some((first.index_in_path, closest_point_fraction(first.line, *at), *at))
     };
     let mut cuts: Vec<_> = points.iter().filter_map(place).collect();
     cuts.sort_by(|a, b| b.0.cmp(&a.0).then(b.1.total_cmp(&a.1)));

@@ -9,7 +9,9 @@ use crate::planar::distance::{self as plane, PointPair, pair_distance, sample_po
 use crate::planar::parts::PlanarParts;
 use crate::planar::prepared::{Operand, of_operands};
 use crate::planar::segments::{bbox_distance, bbox_from_corners};
-use crate::planar::{arcs, check_vertex_count, distance_3d as space, is_in_range, reserve_vertex_memory};
+use crate::planar::{
+    arcs, check_vertex_count, distance_3d as space, is_coordinate_in_range, reserve_vertex_memory,
+};
 use crate::scalar;
 
 use redoubt_error::PgResult;
@@ -109,21 +111,22 @@ fn define_3d_functions(x: &mut ExtensionDefinition) {
     x.function(
         &format!("st_3dclosestpoint({TWO_GEOMETRY_ARGUMENTS}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
-            find_pair_3d(ctx.env, &a, &b, nearest_pair)?.map(|pair| result_3d(&a, &b, point_shape(pair[0])))
+            find_pair_3d(ctx.env, &a, &b, nearest_pair)?
+                .map(|pair| result_geometry_3d(&a, &b, point_shape(pair[0])))
         }),
     );
     x.function(
         &format!("st_3dshortestline({TWO_GEOMETRY_ARGUMENTS}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
             find_pair_3d(ctx.env, &a, &b, nearest_pair)?
-                .map(|pair| result_3d(&a, &b, Shape::LineString(pair.into())))
+                .map(|pair| result_geometry_3d(&a, &b, Shape::LineString(pair.into())))
         }),
     );
     x.function(
         &format!("st_3dlongestline({TWO_GEOMETRY_ARGUMENTS}) geometry"),
         scalar!(ctx, |a: Geometry, b: Geometry| {
             find_pair_3d(ctx.env, &a, &b, farthest_pair)?
-                .map(|pair| result_3d(&a, &b, Shape::LineString(pair.into())))
+                .map(|pair| result_geometry_3d(&a, &b, Shape::LineString(pair.into())))
         }),
     );
 }
@@ -142,7 +145,7 @@ fn nearest_points(a: Operand, b: Operand) -> PgResult<Option<PointPair>> {
     a.stored.check_same_srid(&b.stored, "ST_Distance")?;
     Ok(match [a, b].map(|operand| operand.stored.point().map(geo::Coord::from)) {
         [Some(a), Some(b)] => Some([a, b]),
-        [Some(at), _] | [_, Some(at)] if !is_in_range(at) => None,
+        [Some(at), _] | [_, Some(at)] if !is_coordinate_in_range(at) => None,
         _ if a.has_arc()? || b.has_arc()? => {
             match a.get_or_prepare()?.indexed.enclosed_vertex(&b.get_or_prepare()?.indexed)? {
                 Some(shared) => Some([shared; 2]),
@@ -228,6 +231,6 @@ fn find_pair_3d(
         .map(|pair| pair.map(|at| Coord { z: pair[usize::from(b.dims.has_z)].m, ..at })))
 }
 
-fn result_3d(a: &Geometry, b: &Geometry, shape: Shape) -> Geometry {
+fn result_geometry_3d(a: &Geometry, b: &Geometry, shape: Shape) -> Geometry {
     Geometry { srid: a.srid, dims: Dims { has_z: a.dims.has_z || b.dims.has_z, has_m: false }, shape }
 }

@@ -1,7 +1,7 @@
 //! SQL functions that remove, add and snap the vertices of lines and rings.
 
 use super::{TWO_GEOMETRY_ARGUMENTS, require};
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{
     distance_2d, interpolate, linearize_if_curved, result_with_input_z, to_line_string,
@@ -137,7 +137,7 @@ fn smooth(g: &Geometry, rounds: i32, keep_ends: bool) -> PgResult<Geometry> {
 
 fn segmentize(g: &Geometry, longest: f64) -> PgResult<Geometry> {
     if longest <= 0.0 && !matches!(g.kind(), Kind::Point | Kind::MultiPoint) {
-        return Err(error("the greatest length of a segment must be above 0"));
+        return Err(postgis_error("the greatest length of a segment must be above 0"));
     }
     let mut count: usize = 0;
     let shape = map_paths(&g.shape, &mut |path, _| {
@@ -156,7 +156,7 @@ fn segmentize(g: &Geometry, longest: f64) -> PgResult<Geometry> {
 
 fn snap(g: &Geometry, to: &Geometry, tolerance: f64) -> PgResult<Geometry> {
     if g.srid != to.srid {
-        return Err(error(format!(
+        return Err(postgis_error(format!(
             "lwgeom_snap: Operation on mixed SRID geometries ({} != {})",
             g.srid, to.srid
         )));
@@ -209,8 +209,12 @@ fn snap_path(original: &[Coord], targets: &RTree<IndexedPoint>, tolerance: f64) 
             && squared.sqrt() < tolerance
         {
             let fraction = closest_point_fraction(near.line, (x, y).into());
-            let at = Coord { x, y, ..interpolate(path[near.index], path[near.index + 1], fraction) };
-            places.extend((0.0 < fraction && fraction < 1.0).then_some((near.index, fraction, at)));
+            let at = Coord {
+                x,
+                y,
+                ..interpolate(path[near.index_in_path], path[near.index_in_path + 1], fraction)
+            };
+            places.extend((0.0 < fraction && fraction < 1.0).then_some((near.index_in_path, fraction, at)));
         }
     }
     places.sort_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));

@@ -3,7 +3,7 @@
 use super::buffers::offset_curve;
 use super::measures::length_3d;
 use super::{TWO_GEOMETRY_ARGUMENTS, require};
-use crate::calls::{count_steps, error, notice};
+use crate::calls::{count_steps, notice, postgis_error};
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{
     distance_2d, expect_line, expect_point, interpolate, length_2d, point_shape, simplest_shape,
@@ -256,7 +256,7 @@ fn add_measure(mut g: Geometry, from: f64, to: f64) -> PgResult<Geometry> {
 fn locate_along(g: &Geometry, measure: f64, offset: f64) -> PgResult<Geometry> {
     require(g.dims.has_m, "Input geometry does not have a measure dimension")?;
     if let Some(other) = g.shape.leaves().map(Shape::kind).find(|kind| *kind > Kind::LineString) {
-        return Err(error(format!("ST_LocateAlong cannot search a {}", other.name())));
+        return Err(postgis_error(format!("ST_LocateAlong cannot search a {}", other.name())));
     }
     let segments = g.shape.paths().flat_map(|path| path.windows(path.len().clamp(1, 2)));
     let mut found = Vec::new();
@@ -277,7 +277,7 @@ fn locate_along(g: &Geometry, measure: f64, offset: f64) -> PgResult<Geometry> {
 
 fn locate_between(g: &Geometry, ordinate: Ordinate, from: f64, to: f64) -> PgResult<Geometry> {
     if let Some(kind) = g.shape.find_unsupported_kind(&[Kind::Triangle, Kind::Tin, Kind::PolyhedralSurface]) {
-        return Err(error(format!("a {} cannot be cut to a range of Z or M", kind.name())));
+        return Err(postgis_error(format!("a {} cannot be cut to a range of Z or M", kind.name())));
     }
     let stretches = |path: &[Coord]| clip_to_range(path, ordinate, [from.min(to), from.max(to)]);
     // As PostGIS's manual warns, joining the sections of a non-convex ring may produce an invalid ring.

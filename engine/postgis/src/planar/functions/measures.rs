@@ -2,7 +2,7 @@
 
 use super::{TWO_GEOMETRY_ARGUMENTS, require};
 use crate::boxes::circle_through_points;
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::{Coord, Dims, Geometry, Kind, Shape};
 use crate::planar::convert::{
     dimension, distance_2d, expect_point, interpolate, length_2d, point_shape, result_2d,
@@ -128,7 +128,7 @@ fn azimuth(from: Coord, to: Coord) -> Option<f64> {
 fn azimuth_between(a: &Geometry, b: &Geometry) -> PgResult<Option<f64>> {
     let ends = expect_point(a, ONLY_POINTS_MESSAGE)?.zip(expect_point(b, ONLY_POINTS_MESSAGE)?);
     a.check_same_srid(b, "ST_Azimuth")?;
-    ends.map(|(from, to)| azimuth(from, to)).ok_or_else(|| error("an empty point has no direction"))
+    ends.map(|(from, to)| azimuth(from, to)).ok_or_else(|| postgis_error("an empty point has no direction"))
 }
 
 /// Returns the clockwise angle from one azimuth to another.

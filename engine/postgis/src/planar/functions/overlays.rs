@@ -1,7 +1,7 @@
 //! SQL functions for overlays (intersection, union and differences), and for geometries built from noded lines.
 
 use super::{TWO_GEOMETRY_ARGUMENTS, check_all_same_srid, require};
-use crate::calls::{Geometries, argument, declare_aggregate, gather};
+use crate::calls::{Geometries, argument, declare_aggregate, gather_rows};
 use crate::formats::wkt;
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{KIND_BY_DIMENSION, dimension, result_with_input_z, simplest_shape};
@@ -51,12 +51,12 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
             scalar!(|a: Geometry, b: Geometry, grid: Option<f64>| binary_overlay(&a, &b, Union, grid)),
         );
         let signature = format!("st_union(geometry{grid}) geometry");
-        declare_aggregate(x, &signature, ("pgis_union_transfn", gather), ("pgis_union_finalfn", united));
+        declare_aggregate(x, &signature, ("pgis_union_transfn", gather_rows), ("pgis_union_finalfn", united));
     }
     declare_aggregate(
         x,
         "st_memunion(geometry) geometry",
-        ("pgis_memunion_transfn", gather),
+        ("pgis_memunion_transfn", gather_rows),
         ("pgis_union_finalfn", united),
     );
     x.function(
@@ -119,7 +119,7 @@ fn define_line_functions(x: &mut ExtensionDefinition) {
     declare_aggregate(
         x,
         "st_polygonize(geometry) geometry",
-        ("pgis_polygonize_transfn", gather),
+        ("pgis_polygonize_transfn", gather_rows),
         ("pgis_polygonize_finalfn", gathered!(_, |rows| polygonize(&Geometries::from_rows(rows)?.0))),
     );
     x.function(

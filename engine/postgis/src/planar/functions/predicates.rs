@@ -2,7 +2,7 @@
 //! intersecting segments. The rest need the DE-9IM intersection matrix.
 
 use super::{TWO_GEOMETRY_ARGUMENTS, require};
-use crate::calls::error;
+use crate::calls::postgis_error;
 use crate::model::Geometry;
 use crate::planar::convert::{expect_line, to_line_string};
 use crate::planar::matrix::BoundaryRule;
@@ -51,7 +51,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
                 Some(3) => matrix_text_with_rule(a, b, |ends| ends > 1),
                 Some(4) => matrix_text_with_rule(a, b, |ends| ends == 1),
                 Some(rule) =>
-                    Err(error(format!("the boundary node rule is {rule}, but must be from 1 to 4"))),
+                    Err(postgis_error(format!("the boundary node rule is {rule}, but must be from 1 to 4"))),
             }),
         );
     }
@@ -167,7 +167,9 @@ fn matrix_text_with_rule(a: Operand, b: Operand, rule: BoundaryRule) -> PgResult
 
 fn matrix_matches_pattern(matrix: &str, pattern: &str) -> PgResult<bool> {
     if let Some(wrong) = [matrix, pattern].iter().find(|text| text.len() != 9) {
-        return Err(error(format!("\"{wrong}\" does not have the nine letters of an intersection matrix")));
+        return Err(postgis_error(format!(
+            "\"{wrong}\" does not have the nine letters of an intersection matrix"
+        )));
     }
     require(
         matrix.chars().all(|letter| "TF012*tf".contains(letter)),
@@ -193,7 +195,11 @@ fn crossing_direction(a: &Geometry, b: &Geometry) -> PgResult<i32> {
             let side_of_end = |of: Line, other: Line| orientation(of.start, of.end, other.end);
             let sides = [side_of_end(own.line, step), side_of_end(step, own.line)];
             if !sides.contains(&Orientation::Collinear) && own.line.intersects(&step) {
-                crossings.push((index, own.index, if sides[0] == Orientation::Clockwise { 1 } else { -1 }));
+                crossings.push((
+                    index,
+                    own.index_in_path,
+                    if sides[0] == Orientation::Clockwise { 1 } else { -1 },
+                ));
             }
             false
         });

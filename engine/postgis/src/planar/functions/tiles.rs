@@ -3,7 +3,7 @@
 use super::cutting::clip;
 use super::require;
 use crate::boxes::BoxValue;
-use crate::calls::{argument, count_steps, declare_aggregate, error, guard};
+use crate::calls::{argument, count_steps, declare_aggregate, guard, postgis_error};
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{point_shape, result_2d};
 use crate::planar::overlay::{OverlayOperation, overlay_on_grid};
@@ -27,9 +27,9 @@ use rustc_hash::FxHashMap;
 use std::hash::Hash;
 
 const DEFAULT_EXTENT: i32 = 4096;
-const DEFAULT_BUFFER: i32 = 256;
+const DEFAULT_TILE_BUFFER: i32 = 256;
 /// The encoded MVT `MoveTo` command for a single point.
-const MOVE_TO_POINT: u32 = 9;
+const MOVE_TO_POINT_COMMAND: u32 = 9;
 
 /// The Protobuf tags of a tile's layers and of their fields.
 mod tag {
@@ -46,7 +46,7 @@ pub fn define_objects(x: &mut ExtensionDefinition) {
     x.function(
         "st_asmvtgeom(geom geometry, bounds box2d, extent int4 = 4096, buffer int4 = 256, clip_geom bool = true) geometry",
         scalar!(|g: Option<Geometry>, bounds: Option<BoxValue>, extent: Option<i32>, buffer: Option<i32>, clips: Option<bool>| {
-            let margin = (clips != Some(false)).then_some(buffer.unwrap_or(DEFAULT_BUFFER));
+            let margin = (clips != Some(false)).then_some(buffer.unwrap_or(DEFAULT_TILE_BUFFER));
             g.map(|g| to_tile_geometry(g, bounds, extent.unwrap_or(DEFAULT_EXTENT).into(), margin.map(f64::from)))
         }),
     )
@@ -72,7 +72,7 @@ fn to_tile_geometry(
     extent: f64,
     margin: Option<f64>,
 ) -> PgResult<Option<Geometry>> {
-    let bounds = bounds.ok_or_else(|| error("the bounds of a tile are NULL"))?.bounds;
+    let bounds = bounds.ok_or_else(|| postgis_error("the bounds of a tile are NULL"))?.bounds;
     let (width, height) = (bounds.max.x - bounds.min.x, bounds.max.y - bounds.min.y);
     require(width > 0.0 && height > 0.0, "the bounds of a tile have no area")?;
     require(extent > 0.0, "the extent of a tile must be 1 or more")?;
@@ -120,8 +120,8 @@ fn highest_dimension_parts(parts: PlanarParts) -> PlanarParts {
 }
 
 fn add_row(ctx: &CallContext<'_>, state: &mut AggState, row: &[Datum]) -> PgResult<()> {
-    let record =
-        argument::<Option<&RecordValue>>(row, 0).map_err(|_| error("ST_AsMVT aggregates only rows"))?;
+    let record = argument::<Option<&RecordValue>>(row, 0)
+        .map_err(|_| postgis_error("ST_AsMVT aggregates only rows"))?;
     let Some(record) = record else { return Ok(()) };
     guard(|| {
         state.get_or_init(|_| Layer::new(ctx.env, &record.desc.attrs, row))?.add_feature(ctx.env, record)
@@ -135,7 +135,7 @@ struct Layer {
     encoded_features: Vec<u8>,
     /// The most recent feature, kept so that its buffers can be reused for the next one.
     scratch_feature: tile::Feature,
-    geometry_column: usize,
+    geometry_column_index: usize,
     id_column: Option<usize>,
     /// The property columns, as (column index, key index). A `jsonb` column has no key index, because it supplies its
     /// own keys.
@@ -166,10 +166,12 @@ impl Layer {
                 ));
             }
         }
-        let geometry_column =
-            geometry_column.ok_or_else(|| error("the rows of a tile lack their geometry"))?;
+        let geometry_column_index =
+            geometry_column.ok_or_else(|| postgis_error("the rows of a tile lack their geometry"))?;
         if let (Some(name), None) = (id_name, id_column) {
-            return Err(error(format!("the rows of a tile have no integer \"{name}\" to identify them")));
+            return Err(postgis_error(format!(
+                "the rows of a tile have no integer \"{name}\" to identify them"
+            )));
         }
         let name = text(1)?.unwrap_or("default").into();
         Ok(Layer {
@@ -177,7 +179,7 @@ impl Layer {
             extent: extent as usize,
             encoded_features: Vec::new(),
             scratch_feature: tile::Feature::default(),
-            geometry_column,
+            geometry_column_index,
             id_column,
             property_columns,
             keys,
@@ -188,7 +190,7 @@ impl Layer {
     }
 
     fn add_feature(&mut self, env: &dyn Env, record: &RecordValue) -> PgResult<()> {
-        let Some(g) = argument::<Option<Geometry>>(&record.fields, self.geometry_column)? else {
+        let Some(g) = argument::<Option<Geometry>>(&record.fields, self.geometry_column_index)? else {
             return Ok(());
         };
         if g.is_empty() {
@@ -256,12 +258,13 @@ fn start_feature(feature: &mut tile::Feature, shape: &Shape) -> PgResult<()> {
         let zigzag = |value: i32| (value << 1 ^ value >> 31) as u32;
         feature.clear();
         feature.set_type(tile::GeomType::Point);
-        feature.geometry.extend([MOVE_TO_POINT, zigzag(at.x as i32), zigzag(at.y as i32)]);
+        feature.geometry.extend([MOVE_TO_POINT_COMMAND, zigzag(at.x as i32), zigzag(at.y as i32)]);
         return Ok(());
     }
     let parts = highest_dimension_parts(PlanarParts::from_shape(shape)?);
     require(parts.coords().all(fits), "ST_AsMVT: a coordinate is too large for a tile")?;
-    *feature = parts.into_geo().to_mvt_unscaled().map_err(|reason| error(format!("ST_AsMVT: {reason}")))?;
+    *feature =
+        parts.into_geo().to_mvt_unscaled().map_err(|reason| postgis_error(format!("ST_AsMVT: {reason}")))?;
     Ok(())
 }
 

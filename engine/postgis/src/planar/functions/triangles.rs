@@ -2,7 +2,7 @@
 
 use super::cutting::clip;
 use super::require;
-use crate::calls::{error, interruptible};
+use crate::calls::{interruptible, postgis_error};
 use crate::model::{Coord, Geometry, Kind, Shape};
 use crate::planar::convert::{result_2d, result_with_input_z};
 use crate::planar::hulls::{convex_hull, distinct_vertices};
@@ -23,7 +23,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use spade::{ConstrainedDelaunayTriangulation, DelaunayTriangulation, InsertionError, Triangulation};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 
-const MAX_SITES: usize = 2_000_000;
+const MAX_TRIANGULATION_POINTS: usize = 2_000_000;
 /// The maximum number of points that are bulk-loaded into a triangulation. Bulk loading cannot be cancelled, and takes
 /// quadratic time for points along a line or a curve.
 const MAX_BULK_LOADED_SITES: usize = 1000;
@@ -88,7 +88,7 @@ fn distinct_edges(triangles: &[Triangle]) -> Vec<Line> {
 /// bulk-loaded. The remaining points are inserted in rounds that each double the triangulation's size, with nearby
 /// points inserted consecutively (Amenta, Choi and Rote, 2003).
 pub fn build_triangulation(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTriangulation<geo::Coord>> {
-    check_limit(sites.len(), MAX_SITES, "points to triangulate")?;
+    check_limit(sites.len(), MAX_TRIANGULATION_POINTS, "points to triangulate")?;
     reserve_vertex_memory(sites.len())?;
     let is_sampled = sites.len() > MAX_BULK_LOADED_SITES;
     if is_sampled {
@@ -113,7 +113,7 @@ pub fn build_triangulation(mut sites: Vec<geo::Coord>) -> PgResult<DelaunayTrian
 }
 
 fn triangulation_error(reason: InsertionError) -> PgError {
-    error("could not triangulate these coordinates").detail(reason.to_string())
+    postgis_error("could not triangulate these coordinates").detail(reason.to_string())
 }
 
 fn mesh_triangles(mesh: &impl Triangulation<Vertex = geo::Coord>) -> Vec<Triangle> {
@@ -167,7 +167,9 @@ fn delaunay(g: &Geometry, tolerance: f64, form: i32) -> PgResult<Shape> {
                 interruptible(&triangles).map(ring).map(Shape::Triangle).collect(),
             ))
         }
-        _ => Err(error(format!("flags is {form}, but must be 0 for polygons, 1 for lines or 2 for a TIN"))),
+        _ => Err(postgis_error(format!(
+            "flags is {form}, but must be 0 for polygons, 1 for lines or 2 for a TIN"
+        ))),
     }
 }
 
@@ -192,7 +194,7 @@ fn triangulate_area(g: &Geometry) -> PgResult<Vec<Triangle>> {
 fn voronoi(g: &Geometry, tolerance: Option<f64>, extent: Option<Geometry>, kind: Kind) -> PgResult<Geometry> {
     let tolerance = tolerance
         .filter(|given| *given >= 0.0)
-        .ok_or_else(|| error("Tolerance must be a positive number."))?;
+        .ok_or_else(|| postgis_error("Tolerance must be a positive number."))?;
     let parts = PlanarParts::from_shape(&g.shape)?;
     let mut sites = sites_with_min_spacing(&parts, tolerance)?;
     let Some(own) = parts.bbox().filter(|_| sites.len() > 1) else {

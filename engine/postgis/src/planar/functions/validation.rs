@@ -1,13 +1,13 @@
 //! `ST_IsValid`, `ST_IsSimple`, `ST_MakeValid` and related functions.
 
-use crate::calls::{error, notice, result_row};
+use crate::calls::{notice, postgis_error, result_row};
 use crate::model::{Geometry, Kind, Shape};
 use crate::planar::convert::{
     KIND_BY_DIMENSION, dimension, expect_line, linearize_if_curved, point_shape, result_2d,
     result_with_input_z, simplest_shape,
 };
 use crate::planar::hulls::distinct_vertices;
-use crate::planar::is_in_range;
+use crate::planar::is_coordinate_in_range;
 use crate::planar::parts::PlanarParts;
 use crate::planar::repair::{collapsed_position, repair_by_linework, repair_by_structure};
 use crate::planar::segments::without_repeated_points;
@@ -81,7 +81,7 @@ fn format_location(at: &Geometry, digits: usize) -> String {
 /// without its SRID.
 fn invalid_reason_and_location(g: &Geometry, flags: i32) -> PgResult<Option<(&'static str, Geometry)>> {
     let Some((reason, at)) = check_validity(&g.shape, flags)? else { return Ok(None) };
-    let place = match g.shape.coords().all(|own| is_in_range(own.into())) {
+    let place = match g.shape.coords().all(|own| is_coordinate_in_range(own.into())) {
         true => Geometry { srid: 0, ..result_with_input_z(&[g], point_shape(at))? },
         false => result_2d(0, point_shape(at)),
     };
@@ -138,7 +138,7 @@ fn parse_repair_options(options: &str) -> PgResult<RepairOptions> {
             }
             Some(("keepcollapsed", value @ ("true" | "false"))) => keep_collapsed = value == "true",
             _ => {
-                return Err(error(format!("ST_MakeValid has no option \"{option}\"")).hint(
+                return Err(postgis_error(format!("ST_MakeValid has no option \"{option}\"")).hint(
                     "Use method=linework, method=structure, keepcollapsed=true or keepcollapsed=false.",
                 ));
             }
@@ -152,11 +152,11 @@ fn make_valid(g: Geometry, method: RepairOptions) -> PgResult<Geometry> {
         return Ok(g);
     }
     let mut finite = map_paths(&g.shape, &mut |path, _| {
-        Ok(path.iter().copied().filter(|at| is_in_range((*at).into())).collect())
+        Ok(path.iter().copied().filter(|at| is_coordinate_in_range((*at).into())).collect())
     })?;
     finite.edit_leaves(&mut |leaf| {
         if let Shape::Point(at) = leaf {
-            *at = at.filter(|at| is_in_range((*at).into()));
+            *at = at.filter(|at| is_coordinate_in_range((*at).into()));
         }
     });
     let valid = repair(&finite, method)?;

@@ -73,7 +73,7 @@ impl Compiler<'_> {
             DeclarationKind::Cursor { scroll, parameters, query } => self
                 .compile_cursor_declaration(&declaration.name, *scroll, parameters, query)
                 .map(|slot| Some((slot, None))),
-            DeclarationKind::Variable { constant, data_type, collation, not_null, default } => {
+            DeclarationKind::Variable { constant, data_type, collation, not_null_pos, default } => {
                 self.depends_on_catalog |= matches!(data_type, DeclaredType::TypeOf(_));
                 let mut ty = self.resolve_declared_type(data_type, &name)?;
                 if let Some(collation) = collation {
@@ -95,7 +95,7 @@ impl Compiler<'_> {
                 let default = default.as_ref().map(|default| self.compile_value(default)).transpose()?;
                 let slot = self.add_variable(name, ty, true);
                 self.variables[slot].constant = *constant;
-                self.variables[slot].not_null = not_null.is_some();
+                self.variables[slot].not_null = not_null_pos.is_some();
                 Ok(Some((slot, default)))
             }
         }
@@ -237,7 +237,7 @@ impl Compiler<'_> {
         })
     }
 
-    fn compile_handlers(&mut self, handlers: &[ast::Handler]) -> PgResult<Handlers> {
+    fn compile_handlers(&mut self, handlers: &[ast::Handler]) -> PgResult<ExceptionSection> {
         let id = self.new_block_id();
         self.scopes.push(Scope { id, label: None, is_loop: false, variables: Vec::new() });
         let sqlstate = self.add_predefined_variable("sqlstate", types::TEXT)?;
@@ -254,7 +254,7 @@ impl Compiler<'_> {
             clauses.push((caught, self.compile_statements(&handler.body)?));
         }
         self.scopes.pop();
-        Ok(Handlers { sqlstate, sqlerrm, clauses })
+        Ok(ExceptionSection { sqlstate, sqlerrm, clauses })
     }
 }
 

@@ -60,9 +60,9 @@ impl Compiler<'_> {
             K::For { label, targets, source, body } => {
                 self.compile_for_loop(label.as_ref(), targets, source, body)?
             }
-            K::Foreach { label, targets, slice, array, body } => StatementOp::Foreach {
+            K::Foreach { label, targets, slice_dimensions, array, body } => StatementOp::Foreach {
                 target: self.resolve_targets(targets)?,
-                slice: *slice,
+                slice_dimensions: *slice_dimensions,
                 array: self.compile_value(array)?,
                 body: self.compile_loop_body(label.as_ref(), body, Vec::new())?,
             },
@@ -106,7 +106,7 @@ impl Compiler<'_> {
                     .iter()
                     .map(|(target, item)| Ok((self.resolve_scalar_target(target)?, *item)))
                     .collect();
-                StatementOp::GetDiagnostics { stacked: *stacked, items: items? }
+                StatementOp::GetDiagnostics { is_stacked: *stacked, items: items? }
             }
             K::Open { cursor, source: what } => self.compile_open(cursor, what)?,
             K::Fetch { cursor, direction, is_move, into } => StatementOp::Fetch {
@@ -116,8 +116,8 @@ impl Compiler<'_> {
                 into: self.resolve_targets(into)?,
             },
             K::Close(cursor) => StatementOp::Close(self.resolve_cursor_variable(cursor)?),
-            K::Commit { chain } => StatementOp::EndTransaction { commit: true, chain: *chain },
-            K::Rollback { chain } => StatementOp::EndTransaction { commit: false, chain: *chain },
+            K::Commit { chain } => StatementOp::EndTransaction { is_commit: true, chain: *chain },
+            K::Rollback { chain } => StatementOp::EndTransaction { is_commit: false, chain: *chain },
             K::Null => StatementOp::Null,
         };
         Ok(Statement { line: statement.line, name: kind.name(), kind })
@@ -340,10 +340,10 @@ impl Compiler<'_> {
             }
             match (at + 1 == arguments.len(), at + 1 == declared.len()) {
                 (true, false) => {
-                    return fail(format!("not enough arguments for cursor \"{name}\""), argument.end);
+                    return fail(format!("not enough arguments for cursor \"{name}\""), argument.end_pos);
                 }
                 (false, true) => {
-                    return fail(format!("too many arguments for cursor \"{name}\""), argument.end);
+                    return fail(format!("too many arguments for cursor \"{name}\""), argument.end_pos);
                 }
                 _ => {}
             }

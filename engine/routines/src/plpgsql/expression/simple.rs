@@ -1,6 +1,6 @@
 //! Simple expressions, which only read variables and are evaluated without the executor.
 
-use super::{Expression, InputVariable, PlanKind, PreparedPlan, Value};
+use super::{Expression, InputVariable, PlanKind, PreparedPlan, TypedValue};
 use crate::plpgsql::activation::is_self_contained;
 use crate::plpgsql::machine::Machine;
 use crate::plpgsql::program::Slot;
@@ -41,14 +41,18 @@ pub(super) struct SimpleExpression {
 
 impl Expression {
     /// Evaluates the expression if it is simple. Returns `None` if it needs the executor.
-    pub fn evaluate_if_simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+    pub fn evaluate_if_simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<TypedValue>> {
         self.simple_form(machine)?
             .map(|simple| self.evaluate_simple(&simple, self.program_index, machine))
             .transpose()
     }
 
     /// If the expression appends an element to the array variable in `slot`, evaluates and returns that element.
-    pub fn eval_appended_element(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+    pub fn eval_appended_element(
+        &self,
+        slot: Slot,
+        machine: &mut Machine<'_>,
+    ) -> PgResult<Option<TypedValue>> {
         let number = self.program_index + 1;
         if machine.is_program_verified(number)? {
             let output =
@@ -118,7 +122,7 @@ impl Expression {
         simple: &SimpleExpression,
         number: usize,
         machine: &mut Machine<'_>,
-    ) -> PgResult<Value> {
+    ) -> PgResult<TypedValue> {
         let scope = machine.cached_scope()?;
         for function in &simple.restricted_functions {
             check_execute(&scope.catalog(), machine.caller.tx.session_info.user_oid(), *function)?;

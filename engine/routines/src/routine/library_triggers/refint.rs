@@ -22,7 +22,7 @@ pub(super) fn check_primary_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -
         );
     }
     let (own, other) = arguments.split_at(arguments.len() / 2);
-    let (key, table) = (Key::from_row(fired, &row, own)?, &other[0]);
+    let (key, table) = (RowKey::from_row(fired, &row, own)?, &other[0]);
     if !key.has_null()
         && key.run_on_matching_rows(fired, &format!("select 1 from {table}"), &other[1..])? == 0
     {
@@ -49,7 +49,7 @@ pub(super) fn check_foreign_key(fired: &TriggerCall<'_, '_>, row: RecordValue) -
         return Err(misfit());
     }
     let (own, others) = keys.split_at(width);
-    let (key, new_key) = (Key::from_row(fired, old, own)?, Key::from_row(fired, &row, own)?);
+    let (key, new_key) = (RowKey::from_row(fired, old, own)?, RowKey::from_row(fired, &row, own)?);
     let stays = !fired.trigger_data.new.is_null()
         && (0..width).all(|at| datums_identical(key.types[at], &key.values[at], &new_key.values[at]));
     let deletes = !key.has_null() && should_cascade_delete(fired);
@@ -93,14 +93,14 @@ fn should_cascade_delete(fired: &TriggerCall<'_, '_>) -> bool {
 
 /// The types and values of the key columns of a trigger's row.
 #[derive(Clone)]
-struct Key {
+struct RowKey {
     types: Vec<Oid>,
     values: Vec<Datum>,
 }
 
-impl Key {
-    fn from_row(fired: &TriggerCall<'_, '_>, row: &RecordValue, columns: &[String]) -> PgResult<Key> {
-        let (table, mut key) = (fired.trigger_data.table, Key { types: Vec::new(), values: Vec::new() });
+impl RowKey {
+    fn from_row(fired: &TriggerCall<'_, '_>, row: &RecordValue, columns: &[String]) -> PgResult<RowKey> {
+        let (table, mut key) = (fired.trigger_data.table, RowKey { types: Vec::new(), values: Vec::new() });
         for name in columns {
             let Some(at) = table.desc.position(name) else {
                 let message = format!("there is no attribute \"{name}\" in relation \"{}\"", table.name);
@@ -114,7 +114,7 @@ impl Key {
 
     /// Appends the values of `new` as additional query parameters, and returns the SET list that assigns them to
     /// `columns`.
-    fn build_set_list(&mut self, columns: &[String], new: &Key) -> String {
+    fn build_set_list(&mut self, columns: &[String], new: &RowKey) -> String {
         let numbered = columns.iter().zip(self.values.len() + 1..);
         self.types.extend_from_slice(&new.types);
         self.values.extend_from_slice(&new.values);

@@ -1,6 +1,6 @@
 //! Generates the XML Schema of a mapped object.
 
-use super::{Content, MappedObject, XmlMapper};
+use super::{MappedContent, MappedObject, XmlMapper};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Env, Oid, types};
 
@@ -21,8 +21,8 @@ impl XmlMapper<'_> {
         out += ">\n\n";
         out += &self.column_type_definitions(object)?;
         let own = self.object_type_name(object);
-        if let Content::Members(members) = &object.content {
-            let (group, occurs) = if self.is_table_forest && object.path.len() > 1 {
+        if let MappedContent::Members(members) = &object.content {
+            let (group, occurs) = if self.is_table_forest && object.qualified_name.len() > 1 {
                 ("sequence", REPEATED_ATTRIBUTES)
             } else {
                 ("all", "")
@@ -32,7 +32,7 @@ impl XmlMapper<'_> {
             });
             out += &complex_type(&format!("name=\"{own}\""), group, each);
         } else {
-            let row_type = dotted_name("RowType", &object.path);
+            let row_type = dotted_name("RowType", &object.qualified_name);
             let occurs = if self.includes_nulls { " nillable=\"true\"" } else { " minOccurs=\"0\"" };
             let each = object.columns.iter().map(|(name, oid)| {
                 Ok(element_tag_start(name, &self.type_name(*oid, -1)?, occurs) + "></xsd:element>")
@@ -54,13 +54,13 @@ impl XmlMapper<'_> {
     }
 
     fn object_type_name(&self, object: &MappedObject) -> String {
-        let kind = match object.path.len() {
+        let kind = match object.qualified_name.len() {
             1 => "CatalogType",
             2 => "SchemaType",
             _ if self.is_table_forest => "RowType",
             _ => "TableType",
         };
-        dotted_name(kind, &object.path)
+        dotted_name(kind, &object.qualified_name)
     }
 
     /// Returns the XML Schema definitions of the object's column types, each once. For any of those types that are
@@ -69,7 +69,7 @@ impl XmlMapper<'_> {
         let (mut pending, mut used) = (vec![object], Vec::new());
         while let Some(object) = pending.pop() {
             used.extend(object.columns.iter().map(|(_, oid)| *oid));
-            if let Content::Members(members) = &object.content {
+            if let MappedContent::Members(members) = &object.content {
                 pending.extend(members.iter().rev());
             }
         }

@@ -1,6 +1,6 @@
 //! Writes a row's columns as JSON. Format 1 has an array for each property, and format 2 an object for each column.
 
-use super::json::{JsonMembers, Layout, quote_json_string};
+use super::json::{JsonLayout, JsonMembers, quote_json_string};
 use super::options::JsonOptions;
 use crate::replication::decoding::logged_type;
 use redoubt_error::PgResult;
@@ -64,7 +64,7 @@ impl ColumnListKind {
 /// Writes the columns of one table.
 pub(super) struct ColumnWriter<'a> {
     pub options: &'a JsonOptions,
-    pub layout: Layout,
+    pub layout: JsonLayout,
     pub columns: &'a [Column],
     pub details: &'a [ColumnDetails],
     pub env: &'a StatementEnv<'a>,

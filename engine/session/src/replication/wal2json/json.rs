@@ -25,15 +25,15 @@ impl JsonMembers {
 
 /// The white space that is written between JSON tokens.
 #[derive(Clone, Copy)]
-pub(super) struct Layout {
+pub(super) struct JsonLayout {
     pub newline: &'static str,
     pub tab: &'static str,
     space: &'static str,
 }
 
-impl Layout {
-    pub(super) const COMPACT: Layout = Layout { newline: "", tab: "", space: "" };
-    pub(super) const PRETTY: Layout = Layout { newline: "\n", tab: "\t", space: " " };
+impl JsonLayout {
+    pub(super) const COMPACT: JsonLayout = JsonLayout { newline: "", tab: "", space: "" };
+    pub(super) const PRETTY: JsonLayout = JsonLayout { newline: "\n", tab: "\t", space: " " };
 
     pub(super) fn format_object(self, depth: usize, members: &JsonMembers) -> String {
         self.open_object(depth, members) + self.newline + &self.tab.repeat(depth) + "}"

@@ -34,12 +34,12 @@ pub(super) struct JsonOptions {
     pub is_pretty: bool,
     pub writes_chunks: bool,
     pub quotes_numbers: bool,
-    pub filtered_origins: Vec<Oid>,
+    pub excluded_origins: Vec<Oid>,
     /// The actions to send, as a subset of the letters I, U, D and T.
-    pub actions: Vec<u8>,
-    filtered_tables: Vec<TablePattern>,
+    pub action_letters: Vec<u8>,
+    excluded_tables: Vec<TablePattern>,
     added_tables: Vec<TablePattern>,
-    filtered_prefixes: Vec<String>,
+    excluded_prefixes: Vec<String>,
     added_prefixes: Vec<String>,
 }
 
@@ -56,7 +56,7 @@ impl JsonOptions {
                 typmod: true,
                 ..IncludeOptions::default()
             },
-            actions: ACTIONS.map(|(_, letter)| letter).into(),
+            action_letters: ACTIONS.map(|(_, letter)| letter).into(),
             added_tables: vec![[None, None]],
             ..JsonOptions::default()
         };
@@ -74,12 +74,12 @@ impl JsonOptions {
             schema.as_deref().is_none_or(|schema| *schema == *table.schema)
                 && name.as_deref().is_none_or(|name| *name == *table.name)
         };
-        self.added_tables.iter().any(matches) && !self.filtered_tables.iter().any(matches)
+        self.added_tables.iter().any(matches) && !self.excluded_tables.iter().any(matches)
     }
 
     pub(super) fn includes_prefix(&self, prefix: &str) -> bool {
         let is_in = |list: &[String]| list.iter().any(|listed| listed == prefix);
-        (self.added_prefixes.is_empty() || is_in(&self.added_prefixes)) && !is_in(&self.filtered_prefixes)
+        (self.added_prefixes.is_empty() || is_in(&self.added_prefixes)) && !is_in(&self.excluded_prefixes)
     }
 
     fn boolean_option(&mut self, name: &str) -> Option<&mut bool> {
@@ -110,14 +110,14 @@ impl JsonOptions {
         let action = |item: &str| ACTIONS.iter().find(|(word, _)| *word == item).map(|(_, letter)| *letter);
         match name {
             "actions" | "format-version" if value.is_none() => {}
-            "actions" => self.actions = parse_list(name, text, action)?,
+            "actions" => self.action_letters = parse_list(name, text, action)?,
             "add-msg-prefixes" => self.added_prefixes = parse_list(name, text, |item| Some(unescaped(item)))?,
             "add-tables" => self.added_tables = parse_list(name, text, table_pattern)?,
             "filter-msg-prefixes" => {
-                self.filtered_prefixes = parse_list(name, text, |item| Some(unescaped(item)))?
+                self.excluded_prefixes = parse_list(name, text, |item| Some(unescaped(item)))?
             }
-            "filter-origins" => self.filtered_origins = parse_list(name, text, |item| item.parse().ok())?,
-            "filter-tables" => self.filtered_tables = parse_list(name, text, table_pattern)?,
+            "filter-origins" => self.excluded_origins = parse_list(name, text, |item| item.parse().ok())?,
+            "filter-tables" => self.excluded_tables = parse_list(name, text, table_pattern)?,
             "format-version" => {
                 let version: i32 = text
                     .trim()

@@ -5,7 +5,7 @@ use redoubt_buffer::Lsn;
 use redoubt_error::{PgError, PgResult, code};
 use serde::{Deserialize, Serialize};
 
-use super::{AcquiredSlot, Record};
+use super::{AcquiredSlot, StateRecord};
 use crate::TxnManager;
 
 /// The information that a replication slot needs to reject clients that have followed another branch of the volume, as
@@ -54,7 +54,7 @@ impl TxnManager {
         for slot in self.inner.change_log.state.lock().slots.values_mut() {
             mark(&mut slot.history);
             if let Some(block) = slot.block {
-                written = Record::Slot(slot.clone()).write(space, block)?;
+                written = StateRecord::Slot(slot.clone()).write(space, block)?;
             }
         }
         space.pool().wait_durable(written)

@@ -19,11 +19,11 @@ use crate::store::Store;
 
 /// The minimum number of bytes that one request counts for against the scrub's rate limit, so that the limit also
 /// bounds the number of requests.
-const MIN_REQUEST_BYTES: u64 = 64 << 10;
+const MIN_CHARGED_REQUEST_BYTES: u64 = 64 << 10;
 /// After a pass over the whole archive, the scrub pauses for the pass's duration times this factor, but for at most a
 /// day.
 const PAUSE_TO_PASS_RATIO: u32 = 20;
-const MAX_PAUSE: Duration = Duration::from_secs(86_400);
+const MAX_PAUSE_BETWEEN_PASSES: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum ScrubFolder {
@@ -61,7 +61,7 @@ impl ScrubState {
         let rest = match self.remaining_objects.is_empty() && self.remaining_folders.is_empty() {
             true if self.error.is_some() => maintenance_interval(limits),
             true => (time_for(self.pass_bytes) * PAUSE_TO_PASS_RATIO)
-                .clamp(maintenance_interval(limits), MAX_PAUSE),
+                .clamp(maintenance_interval(limits), MAX_PAUSE_BETWEEN_PASSES),
             false => Duration::ZERO,
         };
         self.last_step_end_and_bytes.0 + time_for(self.last_step_end_and_bytes.1) + rest
@@ -87,7 +87,7 @@ impl ArchiveSession<'_> {
             let bytes = object.map_or(0, |(_, bytes)| bytes);
             // Leave half of a slow link's time for archiving the log.
             scrub.last_step_end_and_bytes =
-                (worker.started_at.elapsed() + begun.elapsed(), bytes.max(MIN_REQUEST_BYTES));
+                (worker.started_at.elapsed() + begun.elapsed(), bytes.max(MIN_CHARGED_REQUEST_BYTES));
             scrub.pass_bytes += scrub.last_step_end_and_bytes.1;
             match step {
                 Ok(()) => worker.status.lock().scrubbed_bytes += bytes,
@@ -133,7 +133,7 @@ impl ArchiveSession<'_> {
     /// Returns the objects that a snapshot should contain. No manifest lists a snapshot's log objects, so missing ones
     /// are inferred: for each hole in its log, the result includes the archive's objects that would fill the hole.
     fn list_snapshot(&self, store: &Store) -> Result<Catalog> {
-        let mut catalog = store.list_by_manifests()?;
+        let mut catalog = store.catalog_from_manifests()?;
         catalog.merge_from(store.list_kinds(&[ObjectKind::Log])?);
         let Some(base) = catalog.names_of_kind(ObjectKind::BaseBackup).next().copied() else {
             return Ok(catalog);
@@ -190,7 +190,7 @@ impl ArchiveSession<'_> {
         };
         match (sound, is_snapshot) {
             (Some(content), true) => drop(store.put(&name, &content)?),
-            (Some(content), false) => self.folder.rewrite(name, &content)?,
+            (Some(content), false) => self.folder.rewrite_damaged(name, &content)?,
             (None, false) if self.is_needed_for_latest_restore(&name) => {
                 tracing::warn!(%name, "the damaged object cannot be rebuilt from the volume; making a full base backup");
                 self.backup = None;

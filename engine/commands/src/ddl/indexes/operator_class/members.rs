@@ -16,7 +16,7 @@ use redoubt_version::{Leniency, is_built_in};
 use std::sync::Arc;
 
 /// An operator family being modified.
-pub(super) struct Family<'a, 's> {
+pub(super) struct OperatorFamily<'a, 's> {
     pub scope: &'a StatementScope<'s>,
     pub oid: Oid,
     pub name: &'a ObjectName,
@@ -30,22 +30,23 @@ pub(super) struct Family<'a, 's> {
 struct FamilyMemberKey {
     is_operator: bool,
     number: i16,
-    operands: [Oid; 2],
+    operand_types: [Oid; 2],
 }
 
-impl Family<'_, '_> {
+impl OperatorFamily<'_, '_> {
     pub(super) fn add_members(&self, members: &[FamilyMember]) -> PgResult<()> {
         let mut found: Vec<(FamilyMemberKey, Oid)> = Vec::new();
         for (member, object) in members.iter().filter_map(|member| Some((member, member.object.as_ref()?))) {
             let number = self.validated_member_number(member)?;
-            let (oid, operands) = if member.is_operator {
+            let (oid, operand_types) = if member.is_operator {
                 self.resolve_operator(member, object)?
             } else {
                 self.resolve_support_function(member, object)?
             };
-            let slot = FamilyMemberKey { is_operator: member.is_operator, number, operands };
+            let slot = FamilyMemberKey { is_operator: member.is_operator, number, operand_types };
             if found.iter().any(|(known, _)| *known == slot) {
-                let (word, operands) = (member_kind_name(slot.is_operator), self.format_operands(operands)?);
+                let (word, operands) =
+                    (member_kind_name(slot.is_operator), self.format_operands(operand_types)?);
                 return Err(invalid_definition_error(format!(
                     "{word} number {number} for {operands} appears more than once"
                 )));
@@ -64,7 +65,7 @@ impl Family<'_, '_> {
             let slot = FamilyMemberKey {
                 is_operator: member.is_operator,
                 number: self.validated_member_number(member)?,
-                operands: self.resolve_operand_types(member)?.unwrap_or_default(),
+                operand_types: self.resolve_operand_types(member)?.unwrap_or_default(),
             };
             match self.existing_member(slot)? {
                 Some(address) => addresses.push(address),
@@ -138,7 +139,8 @@ impl Family<'_, '_> {
             )));
         }
         // Indexes of a built-in family would evaluate the operator without calling its function.
-        if is_built_in(self.oid) && redoubt_functions::builtin(&self.proc(row.oprcode)?.prosrc).is_none() {
+        if is_built_in(self.oid) && redoubt_functions::builtin(&self.find_proc(row.oprcode)?.prosrc).is_none()
+        {
             return Err(PgError::unsupported("an operator with a custom function in a built-in family"));
         }
         Ok((row.oid, [left, right]))
@@ -149,7 +151,7 @@ impl Family<'_, '_> {
         member: &FamilyMember,
         object: &ObjectRef,
     ) -> PgResult<(Oid, [Oid; 2])> {
-        let row = self.proc(find_object(self.scope, ObjectType::Function, object)?.object)?;
+        let row = self.find_proc(find_object(self.scope, ObjectType::Function, object)?.object)?;
         let said = self.resolve_operand_types(member)?;
         check_signature(
             self.method.oid,
@@ -200,7 +202,7 @@ impl Family<'_, '_> {
             },
             _ => ObjectDependencies { automatic: &used, ..ObjectDependencies::default() },
         };
-        let (oid, [left, right]) = (ddl.allocate_oid()?, slot.operands);
+        let (oid, [left, right]) = (ddl.allocate_oid()?, slot.operand_types);
         if !slot.is_operator {
             let row = PgAmproc {
                 oid,
@@ -229,9 +231,9 @@ impl Family<'_, '_> {
     /// Whether an operator or support function is essential to its operator class. Non-essential members belong only to
     /// the family and can be dropped from it.
     fn is_required_by_class(&self, class: &PgOpclass, slot: FamilyMemberKey, object: Oid) -> PgResult<bool> {
-        let is_own_type = slot.operands == [class.opcintype; 2];
+        let is_own_type = slot.operand_types == [class.opcintype; 2];
         Ok(match (IndexMethod::implementation_oid(self.method.oid), slot.is_operator) {
-            (HASH, false) if slot.number == 2 => &*self.proc(object)?.prosrc == FORMAT_4_HASH_FUNCTION,
+            (HASH, false) if slot.number == 2 => &*self.find_proc(object)?.prosrc == FORMAT_4_HASH_FUNCTION,
             (BTREE | HASH, is_operator) => is_own_type && (is_operator || slot.number == 1),
             (GIST | GIN | SPGIST, true) => false,
             (GIST, false) => matches!(slot.number, 1 | 2 | 5..=7),
@@ -251,7 +253,7 @@ impl Family<'_, '_> {
     }
 
     fn existing_member(&self, slot: FamilyMemberKey) -> PgResult<Option<ObjectAddress>> {
-        let (catalog, place) = (self.scope.catalog(), (slot.number, slot.operands));
+        let (catalog, place) = (self.scope.catalog(), (slot.number, slot.operand_types));
         Ok(if slot.is_operator {
             let rows = catalog.operators_of_family(self.oid)?;
             let found =
@@ -265,7 +267,7 @@ impl Family<'_, '_> {
         })
     }
 
-    fn proc(&self, oid: Oid) -> PgResult<Arc<PgProc>> {
+    fn find_proc(&self, oid: Oid) -> PgResult<Arc<PgProc>> {
         self.scope
             .catalog()
             .proc_by_oid(oid)?
@@ -279,7 +281,8 @@ impl Family<'_, '_> {
     }
 
     fn member_message(&self, slot: FamilyMemberKey, fact: &str) -> PgResult<String> {
-        let (word, operands) = (member_kind_name(slot.is_operator), self.format_operands(slot.operands)?);
+        let (word, operands) =
+            (member_kind_name(slot.is_operator), self.format_operands(slot.operand_types)?);
         Ok(format!(
             "{word} {}{operands} {fact} in operator family \"{}\"",
             slot.number,

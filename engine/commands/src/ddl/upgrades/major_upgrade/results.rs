@@ -43,13 +43,14 @@ pub(super) fn blockers_from_changed_functions(
     };
     let mut blockers = Vec::new();
     for holder in scan_definition_rows(scope, is_suspect)? {
-        let table = scope.relation(holder.table)?;
+        let table = scope.relation(holder.table_oid)?;
         let (shape, mut function) = (table_shape(&table), None);
         for text in holder.definition_texts().flat_map(|(_, text)| split_expressions(text)) {
             visit::visit(&read_standalone_expression(scope, &text, Some(&shape))?, 0, &mut |node, _| {
                 if let Expr::Call(call) = node
                     && is_revised(call.proc_oid)
-                    && (!INTERVAL_EXTRACT_FUNCTIONS.contains(&call.proc_oid) || may_be_quarter(&call.args[0]))
+                    && (!INTERVAL_EXTRACT_FUNCTIONS.contains(&call.proc_oid)
+                        || unit_may_be_quarter(&call.args[0]))
                 {
                     function = Some(call.name.clone());
                 }
@@ -64,7 +65,7 @@ pub(super) fn blockers_from_changed_functions(
     Ok(blockers)
 }
 
-fn may_be_quarter(unit: &Expr) -> bool {
+fn unit_may_be_quarter(unit: &Expr) -> bool {
     match unit {
         Expr::Const { value: Datum::Text(name), .. } => name.starts_with(['q', 'Q']),
         _ => true,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A chain of grouping sets, each of which is a prefix of one list of keys.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Chain {
+pub(crate) struct GroupingSetChain {
     pub keys: Vec<usize>,
     /// The sets, as (set number, number of leading keys), longest first.
     pub sets: Vec<(usize, usize)>,
@@ -21,7 +21,7 @@ pub(super) fn divide_into_chains(
     sets: &[Vec<usize>],
     mut chosen: Vec<usize>,
     wanted: &[usize],
-) -> PgResult<Vec<Chain>> {
+) -> PgResult<Vec<GroupingSetChain>> {
     chosen.sort_by_key(|set| sets[*set].len());
     let (empty, chosen) = chosen.split_at(chosen.partition_point(|set| sets[*set].is_empty()));
     let members = Vec::from_iter(chosen.iter().map(|set| RelSet::from_iter(sets[*set].iter().copied())));
@@ -44,8 +44,8 @@ pub(super) fn divide_into_chains(
 }
 
 /// Builds a chain of nested grouping sets from the set numbers in `list`, which begins with the smallest set.
-fn build_chain(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
-    let mut chain = Chain::default();
+fn build_chain(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> GroupingSetChain {
+    let mut chain = GroupingSetChain::default();
     for &set in list {
         let mut added = Vec::from_iter(sets[set].iter().copied().filter(|key| !chain.keys.contains(key)));
         let rest = wanted.strip_prefix(&chain.keys[..]).unwrap_or_default();

@@ -18,7 +18,7 @@ pub(crate) struct JoinHints {
     method_hints: FxHashMap<RelSet, Arc<Hint>>,
     memoize_hints: FxHashMap<RelSet, Arc<Hint>>,
     order: Option<JoinOrder>,
-    row_corrections: Vec<RowsRule>,
+    row_corrections: Vec<ResolvedRowsHint>,
 }
 
 /// The join order that a `Leading` hint requests.
@@ -30,13 +30,13 @@ struct JoinOrder {
     reversed_joins: Vec<RelSet>,
 }
 
-struct RowsRule {
+struct ResolvedRowsHint {
     hint: Arc<Hint>,
     tables: RelSet,
     correction: RowCorrection,
     /// The factor by which the `Rows` hint changed the row estimate of the join that consists of exactly the hint's
     /// tables.
-    factor: Option<f64>,
+    applied_row_factor: Option<f64>,
 }
 
 /// The join methods that settings and hints allow for one pair of inputs. The others get a cost penalty.
@@ -108,7 +108,7 @@ impl JoinHints {
             .filter(|rule| rule.tables != joined && rule.tables.is_subset_of(&joined))
         {
             if !rule.tables.is_subset_of(left) && !rule.tables.is_subset_of(right) {
-                rows *= rule.factor.unwrap_or(1.0);
+                rows *= rule.applied_row_factor.unwrap_or(1.0);
             }
         }
         rows = clamp_rows(rows);
@@ -116,7 +116,7 @@ impl JoinHints {
             return rows;
         };
         let corrected = clamp_rows(rule.correction.apply(rows));
-        rule.factor = Some(corrected / rows);
+        rule.applied_row_factor = Some(corrected / rows);
         rule.hint.mark_used();
         corrected
     }
@@ -178,8 +178,10 @@ fn joins_in_path(top: &Path) -> Vec<(MethodSet, &JoinPath)> {
             PathKind::NestLoop(join) => (MethodSet::NESTED_LOOP, join),
             PathKind::Hash { join, .. } => (MethodSet::HASH_JOIN, join),
             PathKind::Merge { join, .. } => (MethodSet::MERGE_JOIN, join),
-            PathKind::Material(sub) | PathKind::Memoize { sub, .. } | PathKind::Distinct { sub, .. } => {
-                open.push(&**sub);
+            PathKind::Material(input)
+            | PathKind::Memoize { input, .. }
+            | PathKind::Distinct { input, .. } => {
+                open.push(&**input);
                 continue;
             }
             PathKind::Append { children, .. } => {
@@ -293,13 +295,13 @@ impl LevelPlanner<'_, '_> {
                     });
                 }
                 HintKind::Rows { correction, .. } => {
-                    let factor =
+                    let applied_row_factor =
                         if let RowCorrection::Multiply(factor) = correction { Some(*factor) } else { None };
-                    found.row_corrections.push(RowsRule {
+                    found.row_corrections.push(ResolvedRowsHint {
                         hint: hint.clone(),
                         tables,
                         correction: *correction,
-                        factor,
+                        applied_row_factor,
                     });
                 }
                 HintKind::Memoize { .. } => {

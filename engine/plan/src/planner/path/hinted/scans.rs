@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The scan methods and indexes that a hint allows for one table.
 #[derive(Debug)]
-pub(crate) struct ScanRule {
+pub(crate) struct ResolvedScanHint {
     hint: Arc<Hint>,
     methods: MethodSet,
     forces_methods: bool,
@@ -95,7 +95,7 @@ impl LevelPlanner<'_, '_> {
             match &hint.kind {
                 HintKind::Scan { table, methods, forces_methods, indexes } if **table == *entry.alias => {
                     rule = self.named_indexes(range, hint, indexes)?.map(|indexes| {
-                        Box::new(ScanRule {
+                        Box::new(ResolvedScanHint {
                             hint: hint.clone(),
                             methods: *methods,
                             forces_methods: *forces_methods,
@@ -153,7 +153,7 @@ fn index_names(builder: &Builder<'_>, range: usize, index: &IndexInfo) -> PgResu
     for parent in catalog.index_parents(index.oid)? {
         names.push(catalog.relation_name(parent)?);
     }
-    let RangeKind::Relation { relid, .. } = builder.ranges[columns.parent].kind else {
+    let RangeKind::Relation { relid, .. } = builder.ranges[columns.parent_rt_index].kind else {
         return Ok(names);
     };
     for other in catalog.indexes(relid)? {

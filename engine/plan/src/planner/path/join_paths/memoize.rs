@@ -55,15 +55,18 @@ impl LevelPlanner<'_, '_> {
         let startup = inner.startup_cost * misses + settings.cpu_tuple_cost;
         let total =
             inner.total_cost * misses + settings.cpu_tuple_cost + settings.cpu_operator_cost * inner.rows;
-        let kind =
-            |sub| PathKind::Memoize { sub, keys: keys.exprs.clone(), first_row_only: keys.first_row_only };
+        let kind = |input| PathKind::Memoize {
+            input,
+            keys: keys.exprs.clone(),
+            first_row_only: keys.first_row_only,
+        };
         Ok(Some(upper::wrap_path(inner, startup, total, inner.rows, Vec::new(), kind)))
     }
 
     fn cache_keys(&self, pair: &JoinPair<'_>, inner: &Path) -> PgResult<CacheKeys> {
         let mut keys = match inner.kind {
-            PathKind::Subquery { range, .. } => {
-                CacheKeys { exprs: self.base_rels[&range].memoize_keys.clone(), ..CacheKeys::default() }
+            PathKind::Subquery { rt_index, .. } => {
+                CacheKeys { exprs: self.base_rels[&rt_index].memoize_keys.clone(), ..CacheKeys::default() }
             }
             _ => self.scan_cache_keys(pair, inner)?,
         };

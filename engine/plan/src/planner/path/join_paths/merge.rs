@@ -14,7 +14,7 @@ impl LevelPlanner<'_, '_> {
     /// Index scans then keep their sort order for a merge join. This is done only in two cases that have no good
     /// alternative. One is that hash joins are disabled. The other is fetching the first rows of a full join, which
     /// cannot be a nested loop.
-    pub(crate) fn add_outer_join_keys(&mut self) -> PgResult<()> {
+    pub(crate) fn add_outer_join_merge_classes(&mut self) -> PgResult<()> {
         let may_hash = self.builder.ctx.settings.enable_hashjoin;
         let merged = self
             .special_joins

@@ -60,7 +60,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether to keep a join path that needs parameters from relations outside the join. Those relations can usually
     /// be joined first instead, and keeping every such path makes planning many times slower.
-    fn is_worth_keeping(&self, pair: &JoinPair<'_>, inner: &Path, needed: &RelSet) -> bool {
+    fn keeps_parameterized_join(&self, pair: &JoinPair<'_>, inner: &Path, needed: &RelSet) -> bool {
         if needed.is_empty() {
             return true;
         }
@@ -84,7 +84,7 @@ impl LevelPlanner<'_, '_> {
         };
         path.rows < LOW_ROW_ESTIMATE
             && !self.is_table_scan(path)
-            && !matches!(path.kind, PathKind::Function { range, .. } if is_scalar_function(range))
+            && !matches!(path.kind, PathKind::Function { rt_index, .. } if is_scalar_function(rt_index))
     }
 
     fn try_nested_loop_path(
@@ -96,7 +96,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<()> {
         let plain = side.path;
         let needed = outer.required_outer.union(&plain.required_outer.difference(pair.outer));
-        if !self.is_worth_keeping(pair, plain, &needed) {
+        if !self.keeps_parameterized_join(pair, plain, &needed) {
             return Ok(());
         }
         let rows =

@@ -12,7 +12,7 @@ use redoubt_analyze::visit;
 impl LevelPlanner<'_, '_> {
     /// Returns the paths of each part (group of partitions) of the joined rows, or an empty list if the parts cannot be
     /// grouped separately.
-    pub(crate) fn parts_to_group(
+    pub(crate) fn partitionwise_grouping_inputs(
         &self,
         group_by: &[SortGroup],
         exprs: &[Expr],
@@ -30,7 +30,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(Vec::new());
         }
         // An outer join puts NULL keys into every part.
-        for key in joined.keys.iter().filter(|key| !self.nullable_rels.contains(key.range)) {
+        for key in joined.keys.iter().filter(|key| !self.nullable_rels.contains(key.rt_index)) {
             let mut grouped = vec![false; key.exprs.len()];
             for (group, expr) in group_by.iter().zip(exprs) {
                 for (column, own) in key.exprs.iter().enumerate() {
@@ -75,7 +75,7 @@ impl LevelPlanner<'_, '_> {
             )?);
         }
         let grouped = Vec::from_iter(grouped.iter().map(Vec::as_slice));
-        for path in self.append_parts(&grouped, rows_of(paths)) {
+        for path in self.append_paths_over_parts(&grouped, rows_of(paths)) {
             self.add_path(paths, path);
         }
         Ok(())

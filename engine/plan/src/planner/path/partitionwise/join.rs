@@ -12,7 +12,7 @@ use crate::planner::path::partitionwise::matches_key_equality;
 
 /// The indexes of the left and right parts (groups of partitions) that are joined with each other in a partitionwise
 /// join.
-type PartGroup = [Vec<usize>; 2];
+type JoinedPartNumbers = [Vec<usize>; 2];
 
 impl LevelPlanner<'_, '_> {
     /// Adds the partitionwise join paths of two sets of relations, which join matching partitions separately.
@@ -40,11 +40,11 @@ impl LevelPlanner<'_, '_> {
             known
                 .keys
                 .iter()
-                .map(|key| (key.range, &key.part_by_partition))
-                .eq(keys.iter().map(|key| (key.range, &key.part_by_partition)))
+                .map(|key| (key.rt_index, &key.part_by_partition))
+                .eq(keys.iter().map(|key| (key.rt_index, &key.part_by_partition)))
         };
         let known = self.partitioned_rels.get(&joined).filter(is_alike).cloned();
-        let input_rows = |group: &PartGroup| -> f64 {
+        let input_rows = |group: &JoinedPartNumbers| -> f64 {
             sides
                 .iter()
                 .zip(group)
@@ -73,7 +73,7 @@ impl LevelPlanner<'_, '_> {
             parts.push(RelPart { rel, member_tables: Vec::new() });
         }
         let paths = Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..]));
-        for path in self.append_parts(&paths, rows) {
+        for path in self.append_paths_over_parts(&paths, rows) {
             let rel = self.join_rels.get_mut(&joined).expect("made before its paths");
             path::add_path(&mut rel.paths, Rc::new(path), self.tuple_fraction > 0.0);
         }
@@ -99,10 +99,11 @@ impl LevelPlanner<'_, '_> {
         }
         let members = Vec::from_iter(parts.iter().flat_map(|part| &part.member_tables).copied());
         if !members.is_empty() {
-            return self.rel_for_member_tables(of.keys[0].range, &members);
+            return self.rel_for_member_tables(of.keys[0].rt_index, &members);
         }
         let rows = parts.iter().map(|part| part.rel.rows).sum();
-        let paths = self.append_parts(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
+        let paths =
+            self.append_paths_over_parts(&Vec::from_iter(parts.iter().map(|part| &part.rel.paths[..])), rows);
         Ok(JoinRel { rows, width: parts[0].rel.width, paths: paths.into_iter().map(Rc::new).collect() })
     }
 }
@@ -163,7 +164,7 @@ fn are_keys_equated(
 /// Groups the left and right parts of a partitionwise join, so that any two parts that may match are in the same group.
 /// A part without a match is left out, unless the join preserves its rows. Such a preserved part is added to a
 /// neighbouring group. It cannot be joined alone, because the join only null-extends columns that its other side scans.
-fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<PartGroup> {
+fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<JoinedPartNumbers> {
     let mut partners = counts.map(|count| vec![Vec::new(); count]);
     for &(left, right) in pairs {
         partners[0][left].push(right);
@@ -179,7 +180,7 @@ fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> 
             group_of[side][part] = Some(groups.len());
             open.extend(partners[side][part].drain(..).map(|partner| (1 - side, partner)));
         }
-        groups.push(PartGroup::default());
+        groups.push(JoinedPartNumbers::default());
     }
     let preserved = [!matches!(join, JoinType::Inner | JoinType::Semi), join == JoinType::Full];
     for (side, group_of) in group_of.into_iter().enumerate() {
@@ -200,7 +201,7 @@ fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> 
 /// outputs, with each partition mapped to the part of the join result that contains it.
 fn join_partition_keys(
     sides: [&PartitionedRel; 2],
-    groups: &[PartGroup],
+    groups: &[JoinedPartNumbers],
     join: JoinType,
 ) -> Vec<ItemPartitionKey> {
     let delivered = if matches!(join, JoinType::Semi | JoinType::Anti) { 1 } else { 2 };
@@ -215,6 +216,6 @@ fn join_partition_keys(
             keys.push(key);
         }
     }
-    keys.sort_by_key(|key| key.range);
+    keys.sort_by_key(|key| key.rt_index);
     keys
 }

@@ -32,11 +32,11 @@ impl From<PgError> for NotShippable {
     }
 }
 
-pub(crate) type ShipResult<T = Sql> = Result<T, NotShippable>;
+pub(crate) type ShippingResult<T = Sql> = Result<T, NotShippable>;
 
 /// Converts [`NotShippable::Local`] (the expression cannot be sent to the remote server) to `None`, and propagates real
 /// errors.
-pub(crate) fn if_shippable<T>(result: ShipResult<T>) -> PgResult<Option<T>> {
+pub(crate) fn if_shippable<T>(result: ShippingResult<T>) -> PgResult<Option<T>> {
     match result {
         Ok(sent) => Ok(Some(sent)),
         Err(NotShippable::Local) => Ok(None),
@@ -44,7 +44,7 @@ pub(crate) fn if_shippable<T>(result: ShipResult<T>) -> PgResult<Option<T>> {
     }
 }
 
-pub(crate) fn require(condition: bool) -> ShipResult<()> {
+pub(crate) fn shippable_if(condition: bool) -> ShippingResult<()> {
     if condition { Ok(()) } else { Err(NotShippable::Local) }
 }
 
@@ -69,10 +69,10 @@ pub(crate) struct Deparser<'d> {
 }
 
 impl Deparser<'_> {
-    pub(crate) fn deparse_expr(mut self, expr: &Expr) -> ShipResult {
+    pub(crate) fn deparse_expr(mut self, expr: &Expr) -> ShippingResult {
         redoubt_functions::interrupts::check_periodically()?;
         self.depth += 1;
-        require(self.depth <= MAX_EXPR_DEPTH)?;
+        shippable_if(self.depth <= MAX_EXPR_DEPTH)?;
         let cast = cast_suffix(expr.ty().type_oid)?;
         if self.is_computable_before_scan(expr) {
             return Ok(Sql::from_value(expr).append_text(&cast));
@@ -146,7 +146,10 @@ impl Deparser<'_> {
         Ok(sql.append_text(")"))
     }
 
-    pub(crate) fn deparse_all<'e>(self, exprs: impl IntoIterator<Item = &'e Expr>) -> ShipResult<Vec<Sql>> {
+    pub(crate) fn deparse_all<'e>(
+        self,
+        exprs: impl IntoIterator<Item = &'e Expr>,
+    ) -> ShippingResult<Vec<Sql>> {
         exprs.into_iter().map(|expr| self.deparse_expr(expr)).collect()
     }
 
@@ -158,7 +161,7 @@ impl Deparser<'_> {
                 Expr::Const { .. } | Expr::Param { .. } | Expr::SqlValue { .. } => true,
                 Expr::Var(var) => self.sends_outer_columns && !self.local_ranges.contains(var.rt),
                 _ if self.is_conditionally_evaluated => false,
-                Expr::SubLink(link) => inspect::runs_once(link),
+                Expr::SubLink(link) => inspect::is_uncorrelated_scalar_or_array(link),
                 Expr::Call(call) => {
                     !call.returns_set && (call.properties.is_immutable() || call.is_safe_to_evaluate_early())
                 }
@@ -177,11 +180,11 @@ impl Deparser<'_> {
         operator: Oid,
         descending: bool,
         nulls_first: bool,
-    ) -> ShipResult {
+    ) -> ShippingResult {
         let catalog = self.builder.ctx.catalog;
         let family = catalog.default_btree_family(expr.ty().type_oid)?;
-        require(BUILTIN_OIDS.contains(&family))?;
-        require(catalog.btree_members(operator)?.iter().any(|member| member.family == family))?;
+        shippable_if(BUILTIN_OIDS.contains(&family))?;
+        shippable_if(catalog.btree_members(operator)?.iter().any(|member| member.family == family))?;
         Ok(self
             .deparse_ordered_value(expr, expr.ty().collation)?
             .append_text(if descending { " DESC" } else { " ASC" })
@@ -194,27 +197,27 @@ impl Deparser<'_> {
 
     /// Deparses a value whose sort order matters. Two servers may disagree on the order of a linguistic collation, but
     /// not on that of "C".
-    fn deparse_ordered_value(self, expr: &Expr, collation: Oid) -> ShipResult {
+    fn deparse_ordered_value(self, expr: &Expr, collation: Oid) -> ShippingResult {
         // The strings inside `jsonb` compare by the database's collation.
-        require(!matches!(expr.ty().type_oid, types::JSONB | types::JSONB_ARRAY))?;
+        shippable_if(!matches!(expr.ty().type_oid, types::JSONB | types::JSONB_ARRAY))?;
         if matches!(expr, Expr::Var(var) if var.type_oid == types::BOOL && self.tables.contains(var.rt)) {
             return Deparser { may_return_text_form: true, ..self }.deparse_expr(expr);
         }
         if expr.ty().collation == 0 {
             return self.deparse_expr(expr);
         }
-        require(self.builder.orders_by_code_point(collation))?;
+        shippable_if(self.builder.orders_by_code_point(collation))?;
         Ok(Sql::new("(").append(&self.deparse_expr(expr)?).append_text(" COLLATE \"C\")"))
     }
 
-    fn deparse_column(self, var: &Var) -> ShipResult {
+    fn deparse_column(self, var: &Var) -> ShippingResult {
         let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::Local) };
         if let RangeKind::Computed(values) = &self.builder.ranges[var.rt].kind
             && self.local_ranges.contains(var.rt)
         {
             return self.deparse_expr(&values[index]);
         }
-        require(self.tables.contains(var.rt) && self.builder.is_deterministic(var.collation))?;
+        shippable_if(self.tables.contains(var.rt) && self.builder.is_deterministic(var.collation))?;
         // The remote column may have another type than the declared one. If it has the same, the cast costs nothing.
         let (name, cast) = (self.builder.remote_column_name(var.rt, index), cast_suffix(var.type_oid)?);
         // A scan parses the text of such a value. A direct cast from another type would round differently, or not exist.
@@ -235,18 +238,20 @@ impl Deparser<'_> {
 
     /// Deparses the operands of a comparison between a numeric or time column and a constant or parameter. The column
     /// gets no cast, so that a remote index on `integer` serves a column that is locally declared as `bigint`.
-    fn deparse_search_arguments(self, args: &[Expr]) -> ShipResult<Vec<Sql>> {
+    fn deparse_search_arguments(self, args: &[Expr]) -> ShippingResult<Vec<Sql>> {
         use types::{DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, TIMESTAMP, TIMESTAMPTZ};
         let ([Expr::Var(var), value] | [value, Expr::Var(var)]) = args else {
             return Err(NotShippable::Local);
         };
         let AttributeKind::Column(index) = var.kind() else { return Err(NotShippable::Local) };
-        require(matches!(
+        shippable_if(matches!(
             var.type_oid,
             INT2 | INT4 | INT8 | NUMERIC | FLOAT4 | FLOAT8 | DATE | TIMESTAMP | TIMESTAMPTZ
         ))?;
-        require(self.tables.contains(var.rt) && !self.may_return_text_form)?;
-        require(!visit::any_node(value, &mut |node, _| matches!(node, Expr::Var(_) | Expr::SubLink(_))))?;
+        shippable_if(self.tables.contains(var.rt) && !self.may_return_text_form)?;
+        shippable_if(!visit::any_node(value, &mut |node, _| {
+            matches!(node, Expr::Var(_) | Expr::SubLink(_))
+        }))?;
         let argument = |arg: &Expr| match arg {
             Expr::Var(_) => Ok(Sql::new(self.builder.remote_column_name(var.rt, index))),
             _ => self.deparse_expr(arg),
@@ -255,14 +260,14 @@ impl Deparser<'_> {
     }
 
     /// Returns an operator's name with a space on each side.
-    fn operator_name(self, call: &Call) -> ShipResult<String> {
+    fn operator_name(self, call: &Call) -> ShippingResult<String> {
         let CallForm::Operator { oid, .. } = call.form else { return Err(NotShippable::Local) };
         Ok(format!(" {} ", self.builder.ctx.catalog.operator(oid)?.ok_or(NotShippable::Local)?.name))
     }
 
     /// Deparses a function call. Casts are also written as function calls. Cast syntax would make an assignment cast
     /// explicit, and so truncate an overlong string instead of rejecting it.
-    fn deparse_function(self, call: &Call) -> ShipResult {
+    fn deparse_function(self, call: &Call) -> ShippingResult {
         let mut args = self.deparse_arguments(call)?;
         if let Some(last) = args.last_mut().filter(|_| call.variadic) {
             *last = Sql::new("VARIADIC ").append(last);
@@ -270,21 +275,21 @@ impl Deparser<'_> {
         Ok(self.function_name(call.proc_oid)?.append_text("(").append_list("", &args, ", ").append_text(")"))
     }
 
-    fn function_name(self, oid: Oid) -> ShipResult {
+    fn function_name(self, oid: Oid) -> ShippingResult {
         let function = self.builder.ctx.catalog.proc(oid)?.ok_or(NotShippable::Local)?;
-        require(BUILTIN_OIDS.contains(&oid) && function.properties.is_immutable())?;
+        shippable_if(BUILTIN_OIDS.contains(&oid) && function.properties.is_immutable())?;
         Ok(Sql::new(quote_remote_name(&function.name)))
     }
 
     /// Writes the arguments of a call, if the remote server has its function and would use an equivalent collation.
-    fn deparse_arguments(self, call: &Call) -> ShipResult<Vec<Sql>> {
+    fn deparse_arguments(self, call: &Call) -> ShippingResult<Vec<Sql>> {
         let collation = call.input_collation;
-        require(
+        shippable_if(
             BUILTIN_OIDS.contains(&call.proc_oid) && call.properties.is_immutable() && !call.returns_set,
         )?;
-        require(self.builder.is_deterministic(collation))?;
+        shippable_if(self.builder.is_deterministic(collation))?;
         if let CallForm::Operator { oid, symbol } = &call.form {
-            require(BUILTIN_OIDS.contains(oid))?;
+            shippable_if(BUILTIN_OIDS.contains(oid))?;
             if matches!(&**symbol, "=" | "<>" | "<" | "<=" | ">" | ">=")
                 && let Some(args) = if_shippable(self.deparse_search_arguments(&call.args))?
             {
@@ -300,7 +305,7 @@ impl Deparser<'_> {
                 _ => {}
             }
         }
-        require(collation == 0 || self.has_collation_of_columns(&call.args, collation))?;
+        shippable_if(collation == 0 || self.has_collation_of_columns(&call.args, collation))?;
         self.deparse_all(&call.args)
     }
 
@@ -318,9 +323,9 @@ impl Deparser<'_> {
         has_column && agrees
     }
 
-    fn deparse_case(self, tested: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> ShipResult {
+    fn deparse_case(self, tested: Option<&Expr>, whens: &[(Expr, Expr)], otherwise: &Expr) -> ShippingResult {
         // The tested value is repeated in each arm, so it must be small.
-        require(tested.is_none_or(|tested| matches!(tested, Expr::Var(_))))?;
+        shippable_if(tested.is_none_or(|tested| matches!(tested, Expr::Var(_))))?;
         let mut sql = Sql::new("CASE");
         for (condition, result) in whens {
             let mut condition = condition.clone();
@@ -336,22 +341,22 @@ impl Deparser<'_> {
         Ok(sql.append_text(" ELSE ").append(&self.deparse_expr(otherwise)?).append_text(" END"))
     }
 
-    fn deparse_aggregate(self, call: &Aggregate) -> ShipResult {
+    fn deparse_aggregate(self, call: &Aggregate) -> ShippingResult {
         let name = &*call.name;
         let is_ordered_set = call.direct_args > 0 || name == "mode";
         // Some aggregates of JSON count as immutable, although they print times in the session's zone.
-        require(call.levels_up == 0 && !is_ordered_set && !name.starts_with("json"))?;
-        require(self.builder.is_deterministic(call.input_collation))?;
+        shippable_if(call.levels_up == 0 && !is_ordered_set && !name.starts_with("json"))?;
+        shippable_if(self.builder.is_deterministic(call.input_collation))?;
         let shows_order =
             matches!(name, "min" | "max") || call.distinct && (name != "count" || !call.order_by.is_empty());
         let argument = |arg: &Expr| match shows_order {
             true => self.deparse_ordered_value(arg, arg.ty().collation),
             false => self.deparse_expr(arg),
         };
-        let args = call.args.iter().map(argument).collect::<ShipResult<Vec<_>>>()?;
+        let args = call.args.iter().map(argument).collect::<ShippingResult<Vec<_>>>()?;
         let order = (call.order_by.iter())
             .map(|key| self.deparse_sort_key(&key.expr, key.sort_operator, key.descending, key.nulls_first))
-            .collect::<ShipResult<Vec<_>>>()?;
+            .collect::<ShippingResult<Vec<_>>>()?;
         let sql = self
             .function_name(call.proc_oid)?
             .append_text(if args.is_empty() { "(*" } else { "(" })
@@ -362,12 +367,12 @@ impl Deparser<'_> {
 }
 
 /// Returns `::type` for a type that every server has, and whose text form does not depend on the server.
-pub(super) fn cast_suffix(type_oid: Oid) -> ShipResult<String> {
+pub(super) fn cast_suffix(type_oid: Oid) -> ShippingResult<String> {
     let info =
         builtin_type(type_oid).filter(|_| BUILTIN_OIDS.contains(&type_oid)).ok_or(NotShippable::Local)?;
     let element = info.name.trim_start_matches('_');
     let is_local = element.starts_with("reg") || element.starts_with("pg_");
-    require(matches!(info.typtype, 'b' | 'r' | 'm'))?;
-    require(!is_local && !matches!(element, "money" | "xml" | "aclitem"))?;
+    shippable_if(matches!(info.typtype, 'b' | 'r' | 'm'))?;
+    shippable_if(!is_local && !matches!(element, "money" | "xml" | "aclitem"))?;
     Ok(format!("::{}", quote_identifier(&info.name)))
 }

@@ -1,7 +1,7 @@
 //! GROUP BY, aggregates and HAVING on a remote server.
 
 use super::RemotePath;
-use super::deparse::{BUILTIN_OIDS, Deparser, ShipResult, if_shippable, require};
+use super::deparse::{BUILTIN_OIDS, Deparser, ShippingResult, if_shippable, shippable_if};
 use super::join::MAX_REMOTE_COLUMNS;
 use crate::foreign::ForeignSource;
 use crate::planner::estimate::cost::Cost;
@@ -25,12 +25,14 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(Rc::new(self.grouped_path(kind, input, spec, Cost { startup, total })?)))
     }
 
-    fn remote_grouping(&self, input: &RemotePath, spec: &AggregateSpec) -> ShipResult<RemotePath> {
+    fn remote_grouping(&self, input: &RemotePath, spec: &AggregateSpec) -> ShippingResult<RemotePath> {
         let count = spec.keys.len() + spec.calls.len();
-        require(spec.sets.is_none() && spec.dependent_columns.is_empty() && spec.grouping_calls.is_empty())?;
-        require((1..=MAX_REMOTE_COLUMNS).contains(&count))?;
+        shippable_if(
+            spec.sets.is_none() && spec.dependent_columns.is_empty() && spec.grouping_calls.is_empty(),
+        )?;
+        shippable_if((1..=MAX_REMOTE_COLUMNS).contains(&count))?;
         for key in &spec.keys {
-            require(
+            shippable_if(
                 BUILTIN_OIDS.contains(&key.operator)
                     && self.builder.is_deterministic(key.expr.ty().collation),
             )?;
@@ -40,9 +42,10 @@ impl LevelPlanner<'_, '_> {
             may_return_text_form: true,
             ..input.deparser(self.builder, &self.local_ranges).in_conditional_context()
         };
-        let results = Vec::from_iter((0..count).map(|index| self.builder.computed_var(spec.range, index)));
+        let results =
+            Vec::from_iter((0..count).map(|index| self.builder.computed_var(spec.output_rt_index, index)));
         let mut grouped = RemotePath {
-            source: ForeignSource::Aggregate(spec.range, Box::new(input.source.clone())),
+            source: ForeignSource::Aggregate(spec.output_rt_index, Box::new(input.source.clone())),
             targets: deparser.deparse_all(&results)?,
             group_key_count: spec.keys.len(),
             pushed_clauses: Vec::new(),

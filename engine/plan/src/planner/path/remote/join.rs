@@ -1,6 +1,6 @@
 //! Joins of tables on one remote server.
 
-use super::deparse::{NotShippable, ShipResult, if_shippable, require};
+use super::deparse::{NotShippable, ShippingResult, if_shippable, shippable_if};
 use super::estimate::remote_estimate;
 use super::sql::Sql;
 use super::{RemoteEstimate, RemotePath};
@@ -57,11 +57,11 @@ impl LevelPlanner<'_, '_> {
         sides: [&RelSet; 2],
         join: JoinType,
         clauses: &[Rc<Clause>],
-    ) -> ShipResult<RemotePath> {
+    ) -> ShippingResult<RemotePath> {
         let [Some((_, left)), Some((_, right))] = sides.map(|side| self.remote_query_for_rel(side)) else {
             return Err(NotShippable::Local);
         };
-        require((left.first_table.server, left.user) == (right.first_table.server, right.user))?;
+        shippable_if((left.first_table.server, left.user) == (right.first_table.server, right.user))?;
         // A side's own conditions may go into ON unless the join preserves that side's rows.
         let both = [&left.conditions[..], &right.conditions[..]].concat();
         let (words, mut on, conditions) = match join {
@@ -101,8 +101,8 @@ impl LevelPlanner<'_, '_> {
             }
         }
         // A local condition may be needed to prevent a remote one from failing.
-        require(!may_fail || remote.filter.is_empty())?;
-        require(has_key || join != JoinType::Full)?;
+        shippable_if(!may_fail || remote.filter.is_empty())?;
+        shippable_if(has_key || join != JoinType::Full)?;
         if on.is_empty() {
             on.push(Sql::new("true"));
         }

@@ -1,7 +1,7 @@
 //! ORDER BY, LIMIT and OFFSET on a remote server.
 
 use super::RemotePath;
-use super::deparse::{NotShippable, ShipResult, if_shippable, require};
+use super::deparse::{NotShippable, ShippingResult, if_shippable, shippable_if};
 use super::sql::Sql;
 use crate::planner::conditions::equivalence::strip_relabel;
 use crate::planner::level::LevelPlanner;
@@ -21,18 +21,19 @@ impl LevelPlanner<'_, '_> {
             let mut classes = order
                 .iter()
                 .map(|key| &self.equivalence_classes[self.canonical_class(key.equivalence_class)]);
-            require(!order.is_empty() && remote.order.is_empty())?;
-            require(classes.all(|class| {
+            shippable_if(!order.is_empty() && remote.order.is_empty())?;
+            shippable_if(classes.all(|class| {
                 !class.is_volatile && class.member_computable_from_rels(&path.relids).is_some()
             }))?;
             let deparser = remote.deparser(self.builder, &self.local_ranges).in_conditional_context();
             let mut sorted = remote.clone();
             for key in self.sort_items(order, &path.relids)? {
                 // An expression could fail for a row that a local condition or join is going to remove.
-                let has_final_rows = remote.is_extensible() && self.from_rels.len() == remote.tables.len();
+                let has_final_rows =
+                    remote.can_push_more_down() && self.from_rels.len() == remote.tables.len();
                 let is_column =
                     matches!(strip_relabel(&key.expr), Expr::Var(var) if scan.relids.contains(var.rt));
-                require(has_final_rows || is_column)?;
+                shippable_if(has_final_rows || is_column)?;
                 sorted.order.push(deparser.deparse_sort_key(
                     &key.expr,
                     key.operator,
@@ -50,11 +51,11 @@ impl LevelPlanner<'_, '_> {
 
     /// Moves a Limit into the remote query below it. Returns the path unchanged if that is not possible.
     pub(crate) fn push_limit_to_remote(&self, limit: Rc<Path>) -> PgResult<Rc<Path>> {
-        let PathKind::Limit { sub, offset, count, with_ties: false, .. } = &limit.kind else {
+        let PathKind::Limit { input, offset, count, with_ties: false, .. } = &limit.kind else {
             return Ok(limit);
         };
-        let moved = self.extend_remote_query(sub, &|scan, remote| {
-            require(remote.is_extensible())?;
+        let moved = self.extend_remote_query(input, &|scan, remote| {
+            shippable_if(remote.can_push_more_down())?;
             let mut limited = remote.clone();
             for (word, expr) in [("LIMIT ", count), ("OFFSET ", offset)] {
                 let Some(expr) = expr else { continue };
@@ -74,21 +75,21 @@ impl LevelPlanner<'_, '_> {
     fn extend_remote_query(
         &self,
         path: &Rc<Path>,
-        extend: &impl Fn(&Rc<Path>, &RemotePath) -> ShipResult<Rc<Path>>,
-    ) -> ShipResult<Rc<Path>> {
+        extend: &impl Fn(&Rc<Path>, &RemotePath) -> ShippingResult<Rc<Path>>,
+    ) -> ShippingResult<Rc<Path>> {
         match &path.kind {
             PathKind::Remote(remote) => extend(path, remote),
-            PathKind::Compute { sub, range } => {
-                let sub = self.extend_remote_query(sub, extend)?;
-                let kind = &self.builder.ranges[*range].kind;
-                require(matches!(kind, RangeKind::Computed(values) if !values.iter().any(is_volatile)))?;
-                Ok(self.add_projection(vec![sub], *range)?.remove(0))
+            PathKind::Compute { input, rt_index } => {
+                let sub = self.extend_remote_query(input, extend)?;
+                let kind = &self.builder.ranges[*rt_index].kind;
+                shippable_if(matches!(kind, RangeKind::Computed(values) if !values.iter().any(is_volatile)))?;
+                Ok(self.add_projection(vec![sub], *rt_index)?.remove(0))
             }
             // The remote query takes the locks, so this node skips no row.
-            PathKind::LockRows { sub } => {
+            PathKind::LockRows { input: sub } => {
                 let sub = self.extend_remote_query(sub, extend)?;
                 Ok(wrap_path(&sub, sub.startup_cost, sub.total_cost, sub.rows, Vec::new(), |sub| {
-                    PathKind::LockRows { sub }
+                    PathKind::LockRows { input: sub }
                 }))
             }
             _ => Err(NotShippable::Local),

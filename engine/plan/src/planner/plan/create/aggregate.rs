@@ -16,8 +16,8 @@ use redoubt_functions::{Datum, Oid, aggregate as library, io, types};
 impl Builder<'_> {
     pub(super) fn create_aggregate(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
-            PathKind::Distinct { sub, keys } => {
-                let child = self.create_plan(level, sub)?;
+            PathKind::Distinct { input, keys } => {
+                let child = self.create_plan(level, input)?;
                 let keys = self.group_keys(child, keys)?;
                 // The input is exhausted before the first group is returned, so its slots can be reused.
                 let key_output_slots = keys.iter().map(|key| key.slot).collect();
@@ -33,8 +33,12 @@ impl Builder<'_> {
                     estimated_groups: path.rows,
                 })))
             }
-            PathKind::Aggregate { sub, spec, strategy } => self.create_grouping(level, sub, spec, *strategy),
-            PathKind::Group { sub, spec } => self.create_grouping(level, sub, spec, AggStrategy::Sorted),
+            PathKind::Aggregate { input: sub, spec, strategy } => {
+                self.create_grouping(level, sub, spec, *strategy)
+            }
+            PathKind::Group { input: sub, spec } => {
+                self.create_grouping(level, sub, spec, AggStrategy::Sorted)
+            }
             other => Err(PgError::internal(format!("not an aggregation: {other:?}"))),
         }
     }
@@ -51,7 +55,7 @@ impl Builder<'_> {
         let mut column = 0;
         let mut next = |builder: &mut Self| {
             column += 1;
-            builder.column_slot(spec.range, column)
+            builder.column_slot(spec.output_rt_index, column)
         };
         let key_output_slots: Vec<Slot> = keys.iter().map(|_| next(self)).collect();
         let mut dependent_columns = Vec::with_capacity(spec.dependent_columns.len());
@@ -63,7 +67,7 @@ impl Builder<'_> {
         for call in &spec.calls {
             let out = next(self);
             let mut call = self.compile_aggregate(call, out)?;
-            if spec.sets.is_some() && has_observable_evaluation(&call.expr) {
+            if spec.sets.is_some() && evaluation_count_matters(&call.expr) {
                 // Compute the inputs once, in the child. Each grouping set consumes the row separately, possibly later
                 // and from a spill file.
                 self.node_mut(child).projection_program.append(take_input_program(&mut call));
@@ -163,7 +167,7 @@ impl Builder<'_> {
                 descending: key.descending,
                 nulls_first: key.nulls_first,
                 collator: self.sort_collator(&key.expr, key.sort_operator)?,
-                less_function: self.non_default_less(&crate::planner::path::SortItem {
+                less_function: self.non_default_less_function(&crate::planner::path::SortItem {
                     expr: key.expr.clone(),
                     descending: key.descending,
                     nulls_first: key.nulls_first,
@@ -409,7 +413,7 @@ impl Builder<'_> {
 
 /// Whether it makes a visible difference how often an aggregate call's inputs are evaluated. If so, the call is never
 /// run by DataFusion, because DataFusion reads the rows again for each grouping set.
-fn has_observable_evaluation(call: &Expr) -> bool {
+fn evaluation_count_matters(call: &Expr) -> bool {
     properties::is_volatile(call)
         || visit::any_node(call, &mut |node, _| {
             visit::direct_calls(node).any(|call| !call.properties.is_native)

@@ -38,7 +38,7 @@ impl Builder<'_> {
                 (children.iter().map(|child| self.create_plan(level, child)).collect::<PgResult<_>>()?, None)
             }
         };
-        Ok(self.add_node(NodeKind::Append { children, range: item, pruning }))
+        Ok(self.add_node(NodeKind::Append { children, parent_rt_index: item, pruning }))
     }
 
     /// Creates the scans of a FROM item's partitions or inheritance children, and the run-time pruning among them.
@@ -69,7 +69,7 @@ impl Builder<'_> {
             let member = path.relids.singleton().filter(|member| self.child_columns.contains_key(member));
             let own = keys.iter().map(|key| {
                 let expr = match member {
-                    Some(member) => self.map_to_member(&key.expr, item, member),
+                    Some(member) => self.map_to_child_table(&key.expr, item, member),
                     None => key.expr.clone(),
                 };
                 SortItem { expr, ..key.clone() }
@@ -87,7 +87,7 @@ impl Builder<'_> {
         Ok(self.add_node(NodeKind::MergeAppend(MergeAppend {
             is_disjoint,
             children: inputs,
-            range: item,
+            parent_rt_index: item,
             keys: order,
             key_slots,
             pruning,
@@ -99,8 +99,8 @@ impl Builder<'_> {
     pub(super) fn add_result_above_inheritance_scan(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
         let item = match &node.kind {
-            NodeKind::Append { range, .. } => *range,
-            NodeKind::MergeAppend(node) => Some(node.range),
+            NodeKind::Append { parent_rt_index, .. } => *parent_rt_index,
+            NodeKind::MergeAppend(node) => Some(node.parent_rt_index),
             _ => None,
         };
         // The scans of a partitioned table compute such expressions themselves.
@@ -123,7 +123,7 @@ pub(super) fn parent_row_mapping(
     inherited: &ChildColumns,
     columns: &ColumnsByRange,
 ) -> Option<Arc<ParentRowMap>> {
-    let read = columns.get(&inherited.parent)?.iter().any(|(attno, _)| *attno == 0);
+    let read = columns.get(&inherited.parent_rt_index)?.iter().any(|(attno, _)| *attno == 0);
     read.then(|| {
         Arc::new(ParentRowMap { desc: inherited.desc.clone(), attnos: inherited.attnos.clone().into() })
     })
@@ -131,12 +131,12 @@ pub(super) fn parent_row_mapping(
 
 /// Returns the columns that the scan of a partition or child table produces: those referenced through the parent, under
 /// the child's attribute numbers, and those referenced on the child itself.
-pub(super) fn member_columns(
+pub(super) fn child_scan_columns(
     inherited: &ChildColumns,
     range: usize,
     columns: &ColumnsByRange,
 ) -> Vec<(i16, Slot)> {
-    let shared = columns.get(&inherited.parent).into_iter().flatten();
+    let shared = columns.get(&inherited.parent_rt_index).into_iter().flatten();
     let mut own: Vec<(i16, Slot)> =
         shared.filter_map(|(attno, slot)| Some((inherited.child_attno(*attno)?, *slot))).collect();
     own.extend(columns.get(&range).into_iter().flatten());

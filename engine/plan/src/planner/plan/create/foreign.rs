@@ -27,7 +27,7 @@ impl Builder<'_> {
 
     pub(super) fn create_remote_scan(&mut self, level: &Level, path: &RemotePath) -> PgResult<NodeId> {
         let mut scan = self.new_foreign_scan(path.source.clone())?;
-        let locking = scan.table_columns.as_ref().map(|table| self.locking_clause(level, table.range));
+        let locking = scan.table_columns.as_ref().map(|table| self.locking_clause(level, table.rt_index));
         let sql = path.sql().append_text(&locking.unwrap_or_default());
         let query = scan.remote_query.insert(self.compile_remote_query(sql)?);
         query.has_limit = !path.limit_clauses.is_empty();
@@ -39,10 +39,10 @@ impl Builder<'_> {
             query.recheck = self.compile_clause_filter(&path.pushed_clauses)?;
         }
         let filter = match path.source {
-            ForeignSource::Aggregate(range, _) => {
-                for index in 0..path.targets.len() {
-                    let slot = Some(self.column_slot(range, index as i16 + 1));
-                    query.columns.push(RemoteColumn { range, index, slot });
+            ForeignSource::Aggregate(rt_index, _) => {
+                for column_index in 0..path.targets.len() {
+                    let slot = Some(self.column_slot(rt_index, column_index as i16 + 1));
+                    query.columns.push(RemoteColumn { rt_index, column_index, slot });
                 }
                 self.compile_filter(&path.local_having)?
             }
@@ -102,8 +102,9 @@ impl Builder<'_> {
             }
             let columns = self.fetched_columns(scan, by_range);
             let Some(query) = &mut scan.remote_query else { continue };
-            let mut names =
-                Vec::from_iter(columns.iter().map(|it| self.remote_column_name(it.range, it.index)));
+            let mut names = Vec::from_iter(
+                columns.iter().map(|it| self.remote_column_name(it.rt_index, it.column_index)),
+            );
             query.columns.extend(columns);
             if scan.modifying_command.is_some() {
                 // Rows of different remote partitions may have the same ctid.
@@ -119,21 +120,25 @@ impl Builder<'_> {
     fn fetched_columns(&self, scan: &ForeignScan, by_range: &ColumnsByRange) -> Vec<RemoteColumn> {
         let mut columns = Vec::new();
         if let Some(table) = &scan.table_columns {
-            let mut indexes = self.undropped_columns(table.range);
+            let mut indexes = self.undropped_columns(table.rt_index);
             if scan.modifying_command.is_none() && table.whole_row_slot.is_none() {
                 indexes.retain(|index| table.columns.iter().any(|(attno, _)| *attno as usize == index + 1));
             }
-            columns.extend(indexes.into_iter().map(|index| RemoteColumn {
-                range: table.range,
-                index,
+            columns.extend(indexes.into_iter().map(|column_index| RemoteColumn {
+                rt_index: table.rt_index,
+                column_index,
                 slot: None,
             }));
         } else if let ForeignSource::Join(..) = scan.source {
-            for range in scan.source.table_ranges() {
+            for rt_index in scan.source.table_ranges() {
                 for &(attno, slot) in
-                    by_range.get(&range).into_iter().flatten().filter(|(attno, _)| *attno > 0)
+                    by_range.get(&rt_index).into_iter().flatten().filter(|(attno, _)| *attno > 0)
                 {
-                    columns.push(RemoteColumn { range, index: attno as usize - 1, slot: Some(slot) });
+                    columns.push(RemoteColumn {
+                        rt_index,
+                        column_index: attno as usize - 1,
+                        slot: Some(slot),
+                    });
                 }
             }
         }

@@ -19,7 +19,7 @@ use std::rc::Rc;
 impl Builder<'_> {
     pub(super) fn create_index_scan(&mut self, path: &Path) -> PgResult<NodeId> {
         let PathKind::IndexScan {
-            range,
+            rt_index,
             index,
             conditions,
             filter,
@@ -56,7 +56,7 @@ impl Builder<'_> {
             // No recheck is needed, because the filter tests the conditions that these were derived from.
             recheck.program = Filter::default().program;
         }
-        let scan = self.new_scan_columns(*range)?;
+        let scan = self.new_scan_columns(*rt_index)?;
         let id = self.add_node(NodeKind::IndexScan(IndexScan {
             scan,
             index: index.clone(),
@@ -107,17 +107,17 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    fn create_bitmap(&mut self, range: usize, bitmap: &BitmapPath) -> PgResult<NodeId> {
+    fn create_bitmap(&mut self, rt_index: usize, bitmap: &BitmapPath) -> PgResult<NodeId> {
         let mut create_all = |parts: &[Rc<BitmapPath>]| -> PgResult<Vec<NodeId>> {
-            parts.iter().map(|part| self.create_bitmap(range, part)).collect()
+            parts.iter().map(|part| self.create_bitmap(rt_index, part)).collect()
         };
         let (kind, startup_cost) = match &bitmap.kind {
             BitmapKind::And(parts) => (NodeKind::BitmapAnd(create_all(parts)?), bitmap.total_cost),
             BitmapKind::Or(parts) => (NodeKind::BitmapOr(create_all(parts)?), bitmap.total_cost),
             BitmapKind::Index { index, conditions } => {
                 let scan = BitmapIndexScan {
-                    relid: self.new_scan_columns(range)?.relid,
-                    range,
+                    relid: self.new_scan_columns(rt_index)?.relid,
+                    rt_index,
                     index: index.clone(),
                     conditions: self.compile_index_conditions(conditions)?,
                     exprs: conditions.iter().map(|condition| condition.clause.expr.clone()).collect(),
@@ -173,7 +173,7 @@ impl Builder<'_> {
         // Built-in indexes are excluded, because catalog rows may be updated in place.
         let is_exact = index.is_ordered()
             && !is_built_in(index.oid)
-            && conditions.iter().all(|own| is_decided_by_key(&index.columns[own.column], own));
+            && conditions.iter().all(|own| key_comparison_is_exact(&index.columns[own.column], own));
         let is_repeatable = |expr: &Expr| {
             !visit::any_node(expr, &mut |node, _| {
                 matches!(node, Expr::SubLink(_))
@@ -195,7 +195,7 @@ impl Builder<'_> {
 }
 
 /// Whether comparing the encoded keys gives the same result as evaluating the clause.
-fn is_decided_by_key(column: &IndexColumn, condition: &IndexClause) -> bool {
+fn key_comparison_is_exact(column: &IndexColumn, condition: &IndexClause) -> bool {
     let is_own_operator = match &condition.clause.expr {
         // The index bound of a row comparison is inclusive, and ignores NULLs in later fields.
         Expr::RowCompare { .. } => false,

@@ -36,16 +36,16 @@ impl Builder<'_> {
 
     fn create_nested_loop(&mut self, level: &Level, join: &JoinPath) -> PgResult<NodeId> {
         let outer = self.create_plan(level, &join.outer)?;
-        let loops = self.expression_loops;
+        let loops = self.node_loop_count;
         if !matches!(join.inner.kind, PathKind::Material(_)) {
-            self.expression_loops *= join.outer.rows;
+            self.node_loop_count *= join.outer.rows;
         }
         let mut inner = self.create_plan(level, &join.inner)?;
-        self.expression_loops = loops;
+        self.node_loop_count = loops;
         // VALUES is evaluated at each scan, but every outer row must see the same rows.
-        if let PathKind::Values { range, .. } = join.inner.kind
+        if let PathKind::Values { rt_index, .. } = join.inner.kind
             && join.inner.required_outer.is_empty()
-            && let RteKind::Values(rows) = &level.rtable[self.local_range_indexes[range]].kind
+            && let RteKind::Values(rows) = &level.rtable[self.local_range_indexes[rt_index]].kind
             && rows.iter().flatten().any(properties::is_volatile)
         {
             inner = self.materialize_node(inner, true);

@@ -22,12 +22,12 @@ impl Builder<'_> {
         let (mut steps, mut shown) = (Vec::new(), Vec::new());
         for (attno, (first, call)) in (1..).zip(firsts.iter().zip(&spec.calls)) {
             let id = self.create_first_value_subplan(level, first, &call.args[0])?;
-            steps.push(Step::SubPlan { id, out: self.column_slot(spec.range, attno) });
+            steps.push(Step::SubPlan { id, out: self.column_slot(spec.output_rt_index, attno) });
             let range = self.add_computed_range(call.args.clone());
             self.ranges[range].kind = RangeKind::SubPlan(id);
             shown.push(self.computed_var(range, 0));
         }
-        self.ranges[spec.range].kind = RangeKind::Computed(shown);
+        self.ranges[spec.output_rt_index].kind = RangeKind::Computed(shown);
         let values = self.add_node(NodeKind::Result { child: None, one_time_filter: None });
         self.node_mut(values).projection_program = Program { steps: steps.into() };
         let Some(having) = self.compile_filter(&spec.having)? else { return Ok(values) };
@@ -50,9 +50,9 @@ impl Builder<'_> {
     ) -> PgResult<SubPlanId> {
         let (root, slot) = (self.create_plan(level, first)?, self.new_slot());
         self.add_output_projection(root, vec![(value.clone(), slot)])?;
-        let identity = self.new_identity();
+        let evaluation_id = self.new_evaluation_id();
         self.subplans.push(SubPlan {
-            identity,
+            evaluation_id,
             root,
             kind: SubPlanKind::Scalar,
             external_slots: SlotSet::new(),

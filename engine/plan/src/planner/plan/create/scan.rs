@@ -1,6 +1,6 @@
 //! Scan nodes.
 
-use super::append::{ColumnsByRange, member_columns, parent_row_mapping};
+use super::append::{ColumnsByRange, child_scan_columns, parent_row_mapping};
 use crate::builder::Builder;
 use crate::foreign::ForeignSource;
 use crate::node::{NodeId, NodeKind, SrfCall};
@@ -23,15 +23,15 @@ use std::sync::Arc;
 impl Builder<'_> {
     pub(super) fn create_scan(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
         match &path.kind {
-            PathKind::SeqScan { range, clauses } => {
+            PathKind::SeqScan { rt_index, clauses } => {
                 let filter = self.compile_clause_filter(clauses)?;
-                let kind = match self.ranges[*range].kind {
+                let kind = match self.ranges[*rt_index].kind {
                     RangeKind::Relation { relkind: 'f', .. } => {
-                        NodeKind::ForeignScan(self.new_foreign_scan(ForeignSource::Table(*range))?)
+                        NodeKind::ForeignScan(self.new_foreign_scan(ForeignSource::Table(*rt_index))?)
                     }
                     _ => NodeKind::SeqScan(SeqScan {
-                        sample: self.compile_table_sample(*range)?,
-                        scan: self.new_scan_columns(*range)?,
+                        sample: self.compile_table_sample(*rt_index)?,
+                        scan: self.new_scan_columns(*rt_index)?,
                     }),
                 };
                 let id = self.add_node(kind);
@@ -39,7 +39,7 @@ impl Builder<'_> {
                 Ok(id)
             }
             PathKind::IndexScan { .. } => self.create_index_scan(path),
-            PathKind::BitmapHeap { range, bitmap, filter, .. } => {
+            PathKind::BitmapHeap { rt_index: range, bitmap, filter, .. } => {
                 self.create_bitmap_scan(*range, bitmap, filter)
             }
             PathKind::TidScan { range, tids, conditions, filter } => {
@@ -63,27 +63,27 @@ impl Builder<'_> {
                 self.node_mut(id).filter = filter;
                 Ok(id)
             }
-            PathKind::Values { range, clauses } => {
+            PathKind::Values { rt_index: range, clauses } => {
                 let id = self.create_values_scan(level, *range)?;
                 self.project_whole_row(id, *range)?;
                 let filter = self.compile_clause_filter(clauses)?;
                 self.set_filter_after_projection(id, *range, filter)
             }
-            PathKind::Function { range, clauses } => {
+            PathKind::Function { rt_index: range, clauses } => {
                 let id = self.create_function_scan(level, *range)?;
                 self.project_whole_row(id, *range)?;
                 let filter = self.compile_clause_filter(clauses)?;
                 self.set_filter_after_projection(id, *range, filter)
             }
-            PathKind::Cte { range, clauses } => {
+            PathKind::Cte { rt_index: range, clauses } => {
                 let id = self.create_cte_scan(*range)?;
                 self.project_whole_row(id, *range)?;
                 let filter = self.compile_clause_filter(clauses)?;
                 self.set_filter_after_projection(id, *range, filter)
             }
-            PathKind::Subquery { range, level: inner, sub, clauses } => {
-                let child = self.create_plan(inner, sub)?;
-                self.assign_subquery_slots(child, inner, *range, has_no_upper_steps(sub))?;
+            PathKind::Subquery { rt_index: range, level: inner, input, clauses } => {
+                let child = self.create_plan(inner, input)?;
+                self.assign_subquery_slots(child, inner, *range, is_scans_and_joins_only(input))?;
                 self.project_whole_row(child, *range)?;
                 if clauses.is_empty() && !self.may_recheck_rows {
                     return Ok(child);
@@ -98,9 +98,9 @@ impl Builder<'_> {
     }
 
     /// Returns the description of a table scan. Its columns are filled in later, when all are known.
-    pub(super) fn new_scan_columns(&self, range: usize) -> PgResult<ScanColumns> {
-        match self.ranges[range].kind {
-            RangeKind::Relation { relid, .. } => Ok(ScanColumns { range, relid, ..Default::default() }),
+    pub(super) fn new_scan_columns(&self, rt_index: usize) -> PgResult<ScanColumns> {
+        match self.ranges[rt_index].kind {
+            RangeKind::Relation { relid, .. } => Ok(ScanColumns { rt_index, relid, ..Default::default() }),
             _ => Err(PgError::internal("a table scan needs a table")),
         }
     }
@@ -208,16 +208,16 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn create_values_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {
-        let RteKind::Values(rows) = &level.rtable[self.local_range_indexes[range]].kind else {
+    fn create_values_scan(&mut self, level: &Level, rt_index: usize) -> PgResult<NodeId> {
+        let RteKind::Values(rows) = &level.rtable[self.local_range_indexes[rt_index]].kind else {
             return Err(PgError::internal("a values scan needs VALUES"));
         };
-        let mut columns = self.referenced_column_slots(range);
-        for index in 0..self.ranges[range].column_types.len() {
+        let mut columns = self.referenced_column_slots(rt_index);
+        for index in 0..self.ranges[rt_index].column_types.len() {
             if columns.iter().all(|(wanted, _)| *wanted != index)
                 && rows.iter().any(|row| is_volatile(&row[index]))
             {
-                columns.push((index, self.column_slot(range, index as i16 + 1)));
+                columns.push((index, self.column_slot(rt_index, index as i16 + 1)));
             }
         }
         columns.sort_by_key(|(index, _)| *index);
@@ -240,7 +240,7 @@ impl Builder<'_> {
             });
         }
         Ok(self.add_node(NodeKind::ValuesScan(ValuesScan {
-            range,
+            rt_index,
             rows: scan_rows,
             columns: columns.into(),
         })))
@@ -257,40 +257,40 @@ impl Builder<'_> {
     }
 
     fn create_cte_scan(&mut self, range: usize) -> PgResult<NodeId> {
-        let (cte, work_table) = match self.ranges[range].kind {
+        let (cte_index, work_table) = match self.ranges[range].kind {
             RangeKind::Cte(number) => (number, false),
             RangeKind::WorkTable(number) => (number, true),
             _ => return Err(PgError::internal("a CTE scan needs a CTE")),
         };
         let columns = self.referenced_column_slots(range).into();
         let name = self.ranges[range].alias.clone();
-        let work_table_slot = work_table.then(|| self.work_table_slot(cte));
-        let scan = CteScan { range, cte, columns, name, work_table_slot };
+        let work_table_slot = work_table.then(|| self.work_table_slot(cte_index));
+        let scan = CteScan { range, cte_index, columns, name, work_table_slot };
         Ok(self.add_node(if work_table { NodeKind::WorkTableScan(scan) } else { NodeKind::CteScan(scan) }))
     }
 
-    fn create_function_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {
+    fn create_function_scan(&mut self, level: &Level, rt_index: usize) -> PgResult<NodeId> {
         let RteKind::Function { functions, with_ordinality } =
-            &level.rtable[self.local_range_indexes[range]].kind
+            &level.rtable[self.local_range_indexes[rt_index]].kind
         else {
             return Err(PgError::internal("a function scan needs functions"));
         };
         if let Some(rows) = functions[0].call.transition_table_param() {
-            let (rows_param, columns) = (self.compile(rows)?, self.referenced_column_slots(range).into());
+            let (rows_param, columns) = (self.compile(rows)?, self.referenced_column_slots(rt_index).into());
             return Ok(self.add_node(NodeKind::TuplestoreScan(TuplestoreScan {
-                range,
+                rt_index,
                 rows_param,
                 columns,
             })));
         }
-        let wanted: HashMap<usize, Slot> = self.referenced_column_slots(range).into_iter().collect();
+        let wanted: HashMap<usize, Slot> = self.referenced_column_slots(rt_index).into_iter().collect();
         let mut next_column = 0;
         let mut scan_functions = Vec::with_capacity(functions.len());
         for function in functions {
             let columns: Box<[Option<Slot>]> = (0..function.columns.len())
                 .map(|index| wanted.get(&(next_column + index)).copied())
                 .collect();
-            let names = &level.rtable[self.local_range_indexes[range]].column_names[next_column..];
+            let names = &level.rtable[self.local_range_indexes[rt_index]].column_names[next_column..];
             next_column += function.columns.len();
             let returned = function.call.ty().type_oid;
             let mut info = self.ctx.env.type_info(returned)?;
@@ -333,7 +333,7 @@ impl Builder<'_> {
         let ordinality_slot = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
 
         Ok(self.add_node(NodeKind::FunctionScan(FunctionScan {
-            range,
+            rt_index,
             functions: scan_functions,
             ordinality_slot,
         })))
@@ -378,7 +378,7 @@ impl Builder<'_> {
         let mut by_range = ColumnsByRange::new();
         for (&(range, attno), &slot) in &self.column_slots {
             match AttributeKind::from_attno(attno) {
-                AttributeKind::Presence => {}
+                AttributeKind::RowPresence => {}
                 AttributeKind::Column(_) | AttributeKind::WholeRow | AttributeKind::System => {
                     by_range.entry(range).or_default().push((attno, slot));
                 }
@@ -400,13 +400,13 @@ impl Builder<'_> {
                 _ => continue,
             };
             let own;
-            let columns = match self.child_columns.get(&scan.range) {
+            let columns = match self.child_columns.get(&scan.rt_index) {
                 Some(inherited) => {
-                    own = member_columns(inherited, scan.range, &by_range);
+                    own = child_scan_columns(inherited, scan.rt_index, &by_range);
                     scan.parent_row_map = parent_row_mapping(inherited, &by_range);
                     &own
                 }
-                None => match by_range.get(&scan.range) {
+                None => match by_range.get(&scan.rt_index) {
                     Some(columns) => columns,
                     None => continue,
                 },
@@ -418,7 +418,7 @@ impl Builder<'_> {
                 .copied()
                 .collect();
             scan.whole_row_slot = columns.iter().find(|(attno, _)| *attno == 0).map(|(_, slot)| *slot);
-            let item = self.ranges[scan.range].parent.unwrap_or(scan.range);
+            let item = self.ranges[scan.rt_index].parent.unwrap_or(scan.rt_index);
             scan.row_type = self.row_types.get(&item).copied().unwrap_or(types::RECORD);
         }
         self.fill_select_lists(&by_range);
@@ -427,7 +427,7 @@ impl Builder<'_> {
 
 /// Whether a query level's top path is a scan, a join or a UNION ALL, with no step such as sorting, grouping or
 /// projection above it.
-fn has_no_upper_steps(path: &Path) -> bool {
+fn is_scans_and_joins_only(path: &Path) -> bool {
     if let PathKind::Remote(remote) = &path.kind {
         return remote.targets.is_empty() && remote.limit_clauses.is_empty();
     }

@@ -30,7 +30,7 @@ impl Builder<'_> {
             && spec.frame.exclude == FrameExclude::NoOthers;
         let mut calls = Vec::with_capacity(spec.calls.len());
         for (index, call) in spec.calls.iter().enumerate() {
-            let out = self.column_slot(spec.range, index as i16 + 1);
+            let out = self.column_slot(spec.output_rt_index, index as i16 + 1);
             calls.push(self.compile_window_call(call, out, moves)?);
         }
         let (run_condition, is_top) = (self.compile_filter(&spec.run_conditions)?, spec.is_top);

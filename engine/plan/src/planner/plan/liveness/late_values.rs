@@ -27,7 +27,7 @@ impl LivenessPass<'_> {
             }
         }
         for (at, effect) in self.node_effects.iter().enumerate() {
-            if let Some(tested) = effect.as_ref().and_then(|effect| effect.filter_reads.as_ref())
+            if let Some(tested) = effect.as_ref().and_then(|effect| effect.reads_before_projection.as_ref())
                 && self.plan.nodes[at].kind.table_scan_mut().is_some()
             {
                 self.plan.nodes[at].deferred_fetches =
@@ -40,7 +40,7 @@ impl LivenessPass<'_> {
     fn defer_null_tested_columns(&mut self) {
         let mut unread = SlotSet::new();
         for scan in self.plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
-            let types = &self.plan.ranges[scan.range].column_types;
+            let types = &self.plan.ranges[scan.rt_index].column_types;
             let may_be_long =
                 |attno: i16| builtin_type(types[attno as usize - 1].type_oid).is_none_or(|info| info.len < 0);
             let tested = scan

@@ -50,8 +50,8 @@ impl LivenessPass<'_> {
         let ModifyTable {
             ctid, assigned_columns, write_info, generated_columns_program, not_null_virtual_columns, copy_condition, partition_check, checks, view_checks, policy_checks, indexes,
             on_conflict, merge_clauses, source_row_test, returning_slots, returning_system_columns, recheck,
-            child: _, operation: _, relid: _, range: _, new_row: _, old_row: _, root_write_info: _, may_read_copied_rows: _, is_column_indexed: _,
-            is_column_referenceable: _, is_column_unread: _, has_returning: _, sets_command_tag: _, target_tree: _, error_columns: _, routing: _,
+            child: _, operation: _, relid: _, rt_index: _, new_row: _, old_row: _, root_write_info: _, may_read_copied_rows: _, is_column_indexed: _,
+            is_column_referenceable: _, is_column_unread: _, has_returning: _, sets_command_tag: _, target_tree: _, error_message_columns: _, routing: _,
         } = node;
         effect
             .reads

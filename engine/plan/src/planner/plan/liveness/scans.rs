@@ -10,7 +10,7 @@ use redoubt_functions::{builtin_type, io};
 /// The minimum number of fixed-length columns that make it worthwhile to postpone decoding until a row has passed the
 /// filter. Postponing costs a second pass over the row, which is cheaper than decoding this many columns. A single
 /// variable-length column also makes it worthwhile.
-const MIN_SPLIT_COLUMNS: usize = 4;
+const MIN_COLUMNS_TO_POSTPONE: usize = 4;
 
 impl LivenessPass<'_> {
     /// Reduces the data that scans read. For each scan, it records which columns can be decoded after the filter, and
@@ -45,7 +45,7 @@ impl LivenessPass<'_> {
             return;
         };
         let Some(scan) = plan.nodes[id.index()].kind.table_scan_mut() else { return };
-        let types = &plan.ranges[scan.range].column_types;
+        let types = &plan.ranges[scan.rt_index].column_types;
         let result = plan.first_column_slot.index()..plan.first_column_slot.index() + plan.columns.len();
         for &(attno, slot) in &scan.columns {
             let is_text = types.get(attno as usize - 1).is_some_and(|ty| io::is_raw_string_type(ty.type_oid));
@@ -56,7 +56,9 @@ impl LivenessPass<'_> {
     }
 
     fn split_columns_at_filter(&mut self, at: usize) {
-        let Some(SlotEffects { filter_reads: Some(tested), .. }) = &self.node_effects[at] else { return };
+        let Some(SlotEffects { reads_before_projection: Some(tested), .. }) = &self.node_effects[at] else {
+            return;
+        };
         let scan = match &mut self.plan.nodes[at].kind {
             NodeKind::SeqScan(node) if node.sample.is_none() => &mut node.scan,
             NodeKind::IndexScan(node) if node.index.is_ordered() && !node.index_only => &mut node.scan,
@@ -65,14 +67,14 @@ impl LivenessPass<'_> {
         };
         let (tested, rest): (Vec<_>, Vec<_>) =
             scan.columns.iter().copied().partition(|(_, slot)| tested.contains(*slot));
-        let types = &self.plan.ranges[scan.range].column_types;
+        let types = &self.plan.ranges[scan.rt_index].column_types;
         let is_fixed = |attno: i16| {
             types
                 .get(attno as usize - 1)
                 .and_then(|ty| builtin_type(ty.type_oid))
                 .is_some_and(|info| info.len > 0)
         };
-        if rest.len() >= MIN_SPLIT_COLUMNS || !rest.iter().all(|(attno, _)| is_fixed(*attno)) {
+        if rest.len() >= MIN_COLUMNS_TO_POSTPONE || !rest.iter().all(|(attno, _)| is_fixed(*attno)) {
             scan.split_columns =
                 Some(Box::new(SplitColumns { before_filter: tested.into(), after_filter: rest.into() }));
         }

@@ -33,7 +33,7 @@ impl Builder<'_> {
     }
 
     /// Applies `split_row_constructors` to the target list and HAVING, unless the query has grouping sets.
-    pub(crate) fn split_output_rows(&self, query: &mut Query) -> PgResult<()> {
+    pub(crate) fn split_output_row_constructors(&self, query: &mut Query) -> PgResult<()> {
         if query.grouping_sets.is_none() {
             for expr in query.target_list.iter_mut().map(|entry| &mut entry.expr).chain(&mut query.having) {
                 self.split_row_constructors(expr)?;

@@ -244,7 +244,7 @@ impl SlotClasses {
     /// constant, because the plan omits the conditions that the index's predicate implies.
     fn add_scan(&mut self, scan: &ScanColumns, conditions: &[Expr], is_partial: bool) {
         for &(attno, slot) in &scan.columns {
-            self.column_slots.insert((scan.range, attno), slot);
+            self.column_slots.insert((scan.rt_index, attno), slot);
             self.uncomputed_slots.insert(slot);
             self.possibly_constant_slots.extend(is_partial.then_some(slot));
         }

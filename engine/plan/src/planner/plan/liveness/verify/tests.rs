@@ -1,7 +1,7 @@
 //! Tests of the verifier on plans with injected faults.
 
 use crate::aggregate::{AggStrategy, Aggregation};
-use crate::modify::{LockRows, MarkedRow, Recheck, SourceMark};
+use crate::modify::{FromItemRowMark, LockRows, MarkedRowIdentity, Recheck};
 use crate::node::{GroupKey, KeyEquality, NodeId, NodeKind, Plan, PlanNode};
 use crate::range::{PlanRange, RangeKind};
 use crate::scan::ValuesScan;
@@ -16,7 +16,7 @@ const OTHER_SLOT: Slot = Slot(2);
 /// Returns the verifier's result for a chain of nodes over a scan, which is node 0.
 fn verify_node_chain(above: Vec<NodeKind>) -> String {
     let scan = NodeKind::ValuesScan(ValuesScan {
-        range: 0,
+        rt_index: 0,
         rows: Vec::new(),
         columns: [(0, KEY_SLOT), (1, ROW_MARK_SLOT)].into(),
     });
@@ -88,10 +88,10 @@ fn aggregate_node(strategy: AggStrategy, key_out: Slot) -> NodeKind {
 }
 
 fn lock_rows_node(child: u32, is_marked: bool) -> NodeKind {
-    let mark = is_marked.then(|| SourceMark {
-        range: 0,
+    let mark = is_marked.then(|| FromItemRowMark {
+        rt_index: 0,
         tableoid_slot: ROW_MARK_SLOT,
-        row: MarkedRow::Values(Vec::new()),
+        row: MarkedRowIdentity::Values(Vec::new()),
         may_search_other_rows: false,
     });
     let recheck = Recheck { marks: Vec::from_iter(mark), ..Recheck::default() };
