@@ -60,7 +60,7 @@ help:
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
 # These tests pause the server at named steps, which only a build with the feature test-hooks allows.
-faults failover: export TEST_HOOKS := 1
+campaigns faults failover: export TEST_HOOKS := 1
 
 build:
 	@[ -e $(BIN) ] || [ "$(PROFILE)" = dev ] || tools/estimate-build

@@ -121,7 +121,7 @@ impl RestoreTester {
         *self.results.lock() = record;
         let RestoreTestReport { verified_point, compared_page_count, warnings } = proof
             .inspect_err(|error| tracing::error!(target: "event::backup", %error, "a drill has failed"))?;
-        tracing::info!(target: "event::backup", %verified_point, compared_page_count, "a drill has proven the archive");
+        tracing::info!(target: "event::backup", at = %verified_point, pages = compared_page_count, "a drill has proven the archive");
         Ok(RestoreTestSummary { proven: verified_point.into(), pages: compared_page_count, warnings })
     }
 

@@ -76,7 +76,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let (shown, chosen, id, zone) = (shards.handles().to_vec(), device.clone(), entry.id, entry.zone);
     let _control =
         ControlSocket::serve(&home, move || NodeStatus::collect(id, zone, listen_address, &chosen, &shown));
-    tracing::info!(node = id, %zone, %listen_address, is_new, shards = executor_count, bulk_reader_description, %device, "storage node is ready");
+    tracing::info!(node = id, %zone, listen = %listen_address, is_new, shards = executor_count, reader = bulk_reader_description, %device, "storage node is ready");
     let is_upgraded = upgrade::nodes::watch_requests(metadata.clone(), id)?;
     signals::block_until_stop(options.is_supervised);
     upgrade::nodes::with_heartbeat(metadata, id, || shards.stop()).context(format!("node {id}"))?;

@@ -195,7 +195,7 @@ fn write_layout(
     };
     metadata.compare_and_set(VOLUME_KEY, found.map(|(_, revision)| revision), &record.encode())?;
     tracing::warn!(
-        stored_groups = stored.counters.group_count, group_count, stored_epoch = %stored.counters.volume_epoch, epoch = %volume_epoch,
+        stored_groups = stored.counters.group_count, groups = group_count, stored_epoch = %stored.counters.volume_epoch, epoch = %volume_epoch,
         "the stored layout of the volume was stale or lost, and has been rebuilt"
     );
     Ok(())
