@@ -330,12 +330,16 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
     }
     let (before, deadline) =
         (storage.log_bytes.load(Ordering::Relaxed), Instant::now() + Duration::from_secs(60));
+    let used_bytes =
+        cluster.counters().chunks_in_use as u64 * small_options().shard_options.chunk_bytes as u64;
     volume.set_read_floor(volume.vdl());
     while cluster.counters().chunks_in_use > 3 {
         assert!(Instant::now() < deadline, "{:?}", cluster.counters());
         std::thread::yield_now();
     }
-    let passes = (storage.log_bytes.load(Ordering::Relaxed) - before) / (RECORD_COUNT * RECORD_BYTES);
-    assert!(passes <= 6, "the records were read {passes} times");
+    // One pass reads nearly the whole log, since it has the six copies of a block side by side. A pass for each chunk would
+    // read about twice the log's size.
+    let read_bytes = storage.log_bytes.load(Ordering::Relaxed) - before;
+    assert!(read_bytes <= used_bytes, "{read_bytes} bytes were read from a log of {used_bytes}");
     model.check_all(&volume, volume.vdl());
 }
