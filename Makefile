@@ -242,7 +242,7 @@ MOMENTS ?= 50
 LOAD_SECONDS ?= 600
 moments: build
 	@tools/install-client
-	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup point_in_time::embedded
+	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup point_in_time::recovery_points_work_embedded
 
 opening: build
 	@tools/install-client

@@ -30,7 +30,7 @@ pub trait ReadReplicaDirectory: Send + Sync {
     /// Whether a message has recently been received from this read replica.
     fn is_alive(&self, reader: u64) -> bool;
 
-    /// Returns a socket whose other end is passed to [`Peers::serve`] on the read replica, or else closed.
+    /// Returns a socket whose other end is passed to [`PeerConnections::serve`] on the read replica, or else closed.
     ///
     /// # Errors
     /// Fails if the socket cannot be created or passed on.

@@ -283,10 +283,8 @@ fn vacuum_table(
     let trees = trees?;
     if relation.persistence == 't' && options.parallel_workers > Some(0) && trees.len() > 1 {
         let reason = "cannot vacuum temporary tables in parallel";
-        tx.warn(
-            code::WARNING,
-            format!("disabling parallel option of vacuum on \"{}\" --- {reason}", relation.name),
-        );
+        let message = format!("disabling parallel option of vacuum on \"{}\" --- {reason}", relation.name);
+        tx.warn(code::WARNING, message);
     }
     if options.verbose {
         let place = format!("{}.{}.{}", tx.session_info.database_name, table.schema, table.name);
@@ -316,11 +314,8 @@ fn vacuum_table(
         crate::ddl::index_builds::summarize::summarize_ranges(tx, index, None)?;
     }
     if stats.index_passes > 0 && indexes.iter().any(|index| index.method == redoubt_catalog::HNSW) {
-        crate::ddl::index_builds::index_nearest::vacuum_hnsw_graphs(
-            tx,
-            relation.oid,
-            maintenance_memory_bytes(tx),
-        )?;
+        let memory_bytes = maintenance_memory_bytes(tx);
+        crate::ddl::index_builds::index_nearest::vacuum_hnsw_graphs(tx, relation.oid, memory_bytes)?;
     }
     let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate"));
     let truncate = truncate.unwrap_or_else(|| tx.settings.bool(Parameter::VacuumTruncate));

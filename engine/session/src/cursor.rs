@@ -6,12 +6,15 @@
 
 pub(crate) mod current_of;
 mod declaration;
+mod errors;
 mod in_routines;
 mod row_store;
 pub(crate) mod view;
 
 use crate::session::Session;
 use declaration::{check_declaration, supports_backward_scan};
+use errors::forward_only_error;
+pub(crate) use errors::{cursor_not_found_error, portal_cannot_run_error};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::StoreWriter;
 use redoubt_functions::{Datum, Env};
@@ -353,19 +356,6 @@ impl Session {
             cursor.savepoint_level = cursor.savepoint_level.min(savepoints);
         }
     }
-}
-
-pub(crate) fn cursor_not_found_error(name: &str) -> PgError {
-    PgError::new(code::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
-}
-
-pub(crate) fn portal_cannot_run_error(name: &str) -> PgError {
-    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{name}\" cannot be run"))
-}
-
-fn forward_only_error() -> PgError {
-    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor can only scan forward")
-        .hint("Declare it with SCROLL option to enable backward scan.")
 }
 
 /// Sends a range of stored rows to `sink` in reverse order, and returns how many were sent.

@@ -40,10 +40,8 @@ pub(super) fn analyze_table(
     if tx.session_info.backend.progress.read_if_running(Command::Analyze).is_some()
         || super::full::is_in_vacuum_full(tx) && tx.rejects_leniency(Leniency::AnalyzeInVacuumFull)
     {
-        return Err(PgError::new(
-            code::FEATURE_NOT_SUPPORTED,
-            "ANALYZE cannot be executed from VACUUM or ANALYZE",
-        ));
+        let message = "ANALYZE cannot be executed from VACUUM or ANALYZE";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     let Some(relation) = lock_target(tx, target, LockMode::ShareUpdateExclusive, options, "analyze")? else {
         return Ok(());
@@ -53,10 +51,8 @@ pub(super) fn analyze_table(
         return Ok(());
     }
     let began = std::time::Instant::now();
-    let (backend, phase) = (
-        &tx.session_info.backend,
-        if relation.kind == 'p' { PHASE_SAMPLING_INHERITED } else { PHASE_SAMPLING },
-    );
+    let backend = &tx.session_info.backend;
+    let phase = if relation.kind == 'p' { PHASE_SAMPLING_INHERITED } else { PHASE_SAMPLING };
     let _shown =
         backend.start_progress(Command::Analyze, relation.oid, &[(ProgressParam::ANALYZE_PHASE, phase)]);
     let scope = StatementScope::current(tx)?;
