@@ -330,8 +330,7 @@ fn scattered_records_are_coalesced_in_few_passes_over_the_log() {
     }
     let (before, deadline) =
         (storage.log_bytes.load(Ordering::Relaxed), Instant::now() + Duration::from_secs(60));
-    let used_bytes =
-        cluster.counters().chunks_in_use as u64 * small_options().shard_options.chunk_bytes as u64;
+    let used_bytes = cluster.counters().chunks_in_use * small_options().shard_options.chunk_bytes as u64;
     volume.set_read_floor(volume.vdl());
     while cluster.counters().chunks_in_use > 3 {
         assert!(Instant::now() < deadline, "{:?}", cluster.counters());
