@@ -10,6 +10,10 @@ use super::{Context, Flag, Parameter, SettingSource, Settings, UNSET_CUSTOM_VALU
 use redoubt_error::{PgError, PgResult};
 use serde::{Deserialize, Serialize};
 
+/// The defaults of release 0.5.0 and earlier that have since changed. Those releases send the values of all parameters
+/// without their sources, so a former default looks like a value that a role or a file has set.
+const FORMER_DEFAULTS: &[(&str, &str)] = &[("geqo", "off")];
+
 /// The session-specific settings that are transferred when a session moves to another instance.
 #[derive(Serialize, Deserialize)]
 pub struct MovedSettings {
@@ -171,6 +175,8 @@ impl Settings {
                     Some((parameter, SettingSource::ConfigurationFile | SettingSource::CommandLine)) => {
                         self.queue_report(parameter)
                     }
+                    // The session has the default of its release, and takes this release's default instead.
+                    Some((_, SettingSource::Default)) if FORMER_DEFAULTS.contains(&(name, text)) => {}
                     // The setting has since been removed from a file or from a role. Only the former would apply to the
                     // session, and the two cannot be told apart.
                     Some((_, SettingSource::Default)) | None => {
@@ -313,5 +319,13 @@ mod tests {
         check(&[("synchronous_commit", "on", ConfigurationFile)], false, Some("on, on, configuration file"));
         check(&[("synchronous_commit", "on", User)], false, Some("off, off, user"));
         check(&[], false, None);
+    }
+
+    #[test]
+    fn a_former_default_gives_way_to_the_current_one() {
+        let mut new = Settings::default();
+        let values = [("geqo".to_owned(), "off".to_owned(), false)];
+        new.restore_from_legacy_form(&values, &[], false).expect("the session moves");
+        assert_eq!(describe_setting(&new, "geqo"), "on, on, default");
     }
 }
