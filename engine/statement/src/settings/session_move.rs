@@ -176,7 +176,8 @@ impl Settings {
                         self.queue_report(parameter)
                     }
                     // The session has the default of its release, and takes this release's default instead.
-                    Some((_, SettingSource::Default)) if FORMER_DEFAULTS.contains(&(name, text)) => {}
+                    Some((_, SettingSource::Default))
+                        if FORMER_DEFAULTS.contains(&(name.as_str(), text.as_str())) => {}
                     // The setting has since been removed from a file or from a role. Only the former would apply to the
                     // session, and the two cannot be told apart.
                     Some((_, SettingSource::Default)) | None => {
