@@ -120,7 +120,7 @@ const PHASES: [Phase; 11] = [
         name: "light sessions fill the window",
         flush_us: 20_000,
         light_session_bytes: 1 << 10,
-        max_p99_us: 350_000,
+        max_p99_us: 260_000,
         min_bulk_percent: 20,
         ..BASE_PHASE
     },

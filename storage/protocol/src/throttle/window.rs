@@ -14,8 +14,11 @@ use super::Backlog;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// The commit delay that bulk writes may cause while other sessions are committing. It is the greater of a fixed time
-/// in microseconds and a multiple of the unloaded write latency.
-const CONTENDED_TARGET_DELAY: (u64, u64) = (7_000, 3);
+/// in microseconds and a multiple of the unloaded write latency. A bulk write often waits for a commit's flush before
+/// its own, so it needs four times that latency to use half of the bandwidth.
+const CONTENDED_TARGET_DELAY: (u64, u64) = (7_000, 4);
+/// The most that `CONTENDED_TARGET_DELAY` adds to the unloaded write latency.
+const MAX_ADDED_DELAY_US: u64 = 100_000;
 /// The commit delay that bulk writes may cause while no other session is committing. It is the greater of a fixed time
 /// in microseconds and a multiple of the unloaded write latency. The delay is long, because larger writes use the disks
 /// more efficiently.
@@ -101,9 +104,13 @@ impl BulkWriteWindow {
     }
 
     fn target_delay_us(&self, now_us: u64) -> u64 {
-        let (fixed_us, multiple) =
-            if now_us < self.contended_until_us { CONTENDED_TARGET_DELAY } else { UNCONTENDED_TARGET_DELAY };
-        fixed_us.max(multiple * self.base_delays_us.into_iter().flatten().min().unwrap_or(0))
+        let base_us = self.base_delays_us.into_iter().flatten().min().unwrap_or(0);
+        let target_us = |(fixed_us, multiple): (u64, u64)| fixed_us.max(multiple * base_us);
+        if now_us < self.contended_until_us {
+            target_us(CONTENDED_TARGET_DELAY).min(base_us + MAX_ADDED_DELAY_US)
+        } else {
+            target_us(UNCONTENDED_TARGET_DELAY)
+        }
     }
 
     /// Records that a session has waited for a commit while another session was writing in bulk.
